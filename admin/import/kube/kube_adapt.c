@@ -56,7 +56,7 @@ const char *kube_escape_path(struct kube *kube, const char *text)
             len += 3;
         }
     }
-    return kube_printf(kube, "%.*s", (int)len, path); /* validation refuses one that was cut */
+    return kube_prefix(kube, path, len); /* validation refuses one that was cut */
 }
 
 const char *kube_trim(struct kube *kube, const char *text)
@@ -66,7 +66,7 @@ const char *kube_trim(struct kube *kube, const char *text)
     while (len > 0 && isspace((unsigned char)text[len - 1])) {
         len--;
     }
-    return kube_printf(kube, "%.*s", (int)len, text);
+    return kube_prefix(kube, text, len);
 }
 
 json_t *kube_parse_hsts(const char *value)

@@ -14,7 +14,7 @@ const char *kube_annotation_text(const struct source *source, const char *name)
 
 json_t *kube_annotation(struct source *source, const char *name)
 {
-    if (kube_is_foreign(source) && strncmp(name, NGINX, strlen(NGINX)) == 0) {
+    if (kube_is_foreign(source) && after(name, NGINX) != NULL) {
         return NULL;
     }
     json_t *value = json_object_get(source->inherited, name);
@@ -241,8 +241,7 @@ void kube_check_service(struct source *source, const json_t *service)
     {
         /* These two controllers read no annotation of a Service. */
         bool is_unread = (source->controller == CONTROLLER_NGINX && source->is_controller_known) ||
-                         source->controller == CONTROLLER_OPENSHIFT ||
-                         strncmp(name, NGINX, strlen(NGINX)) == 0;
+                         source->controller == CONTROLLER_OPENSHIFT || after(name, NGINX) != NULL;
         if (!is_unread && kube_why_harmless(source, name, text_of(value)) == NULL) {
             kube_report(source, KUBE_BLOCK, NULL, "%s of Service %s cannot be translated", name,
                         text_at(service, "metadata.name"));

@@ -78,7 +78,7 @@ static void add_pod(struct kube *kube, json_t *pods, const char *host, const cha
     }
     const json_t *known = json_object_get(pods, address);
     if (known == NULL || state > json_integer_value(json_array_get(known, 0))) {
-        (void)json_object_set_new(pods, address, json_pack("[is]", (int)state, zone));
+        put(pods, address, json_pack("[is]", (int)state, zone));
     }
 }
 
@@ -182,8 +182,7 @@ static void resolve(struct kube *kube, const struct service_ref *ref, const char
                     text_or(external_port, text_or(text_at(port, "port"), ref->port)), POD_READY,
                     "");
         }
-    } else if (port != NULL && ref->cluster_ip &&
-               !text_is(text_at(service, "spec.clusterIP"), "None")) {
+    } else if (port != NULL && ref->cluster_ip && !text_at_is(service, "spec.clusterIP", "None")) {
         if (value_at(service, "spec.clusterIP") != NULL) {
             add_pod(kube, pods, text_at(service, "spec.clusterIP"), text_at(port, "port"),
                     POD_READY, "");
@@ -202,7 +201,7 @@ static void add_cluster_name(struct source *source, const struct service_ref *re
     struct kube *kube = source->kube;
     const json_t *service = kube_find(kube, "Service", ref->namespace_, ref->name);
     const json_t *port = kube_service_port(kube, ref);
-    bool headless = text_is(text_at(service, "spec.clusterIP"), "None");
+    bool headless = text_at_is(service, "spec.clusterIP", "None");
     const char *number = text_or(headless ? pod_port(port) : text_at(port, "port"), ref->port);
     if (!is_number(number)) {
         kube_report(source, KUBE_NOTE, ref->at,
@@ -238,7 +237,7 @@ static const char *import_backend(struct source *source, const char *namespace_,
         import_name(kube->import, "Backend", namespace_, text, name);
         bool valid =
             kube_emit(source, NULL, kube_document(kube, "Backend", namespace_, name, spec));
-        (void)json_object_set_new(kube->emitted, key, json_string(valid ? name : ""));
+        put(kube->emitted, key, json_string(valid ? name : ""));
     }
     return text_of(json_object_get(kube->emitted, key));
 }

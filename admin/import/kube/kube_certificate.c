@@ -100,7 +100,7 @@ enum certificate_use { USE_BY_REFERENCE, USE_BY_NAME, USE_AS_CLIENT };
 static bool is_in_namespace(struct kube *kube, const char *id, const char *namespace_)
 {
     const char *part = kube_printf(kube, "/%s/", namespace_);
-    return strncmp(strchr(id, '/'), part, strlen(part)) == 0;
+    return after(strchr(id, '/'), part) != NULL;
 }
 
 static json_t *certificate_document(struct kube *kube, const char *namespace_, const char *name,
@@ -126,7 +126,7 @@ static const char *import_certificate(struct source *source, const char *namespa
                     is_client ? kube_printf(kube, "%s-client", stem) : stem, name);
         bool valid =
             kube_emit(source, NULL, certificate_document(kube, namespace_, name, spec, !is_client));
-        (void)json_object_set_new(kube->emitted, key, json_string(valid ? name : ""));
+        put(kube->emitted, key, json_string(valid ? name : ""));
     }
     return text_of(json_object_get(kube->emitted, key));
 }

@@ -198,7 +198,7 @@ static json_t *settle_host(struct kube *kube, const char *key)
         host = translate_host(kube, key, dropped, false);
     }
     if (json_object_size(dropped) == 0 || json_array_size(kube->documents) > 0 ||
-        text_is(text_at(host, "name"), "*") ||
+        text_at_is(host, "name", "*") ||
         json_object_get(graph_value(kube->graph, "held hosts"), key) != NULL) {
         return host;
     }
@@ -214,7 +214,7 @@ static json_t *settle_host(struct kube *kube, const char *key)
 static bool must_keep_tenure(struct kube *kube, const json_t *host, const char *table)
 {
     return value_at(host, "first.waiting") != NULL && json_array_size(kube->documents) == 0 &&
-           text_is(table, "https") && !text_is(text_at(host, "name"), "*") &&
+           text_is(table, "https") && !text_at_is(host, "name", "*") &&
            kube_is_incumbent(kube, text_at(host, "key"), text_at(host, "first.namespace"));
 }
 
@@ -261,7 +261,6 @@ void kube_host_task(struct kube *kube, const char *key)
     const json_t *route;
     KUBE_EACH(route, value_at(host, "invalid") != NULL ? kube->documents : NULL)
     {
-        (void)json_object_set_new(value_at(route, "metadata.annotations"), KUBE_NO_CLAIM_ANNOTATION,
-                                  json_string("true"));
+        put(value_at(route, "metadata.annotations"), KUBE_NO_CLAIM_ANNOTATION, json_string("true"));
     }
 }

@@ -266,9 +266,9 @@ void kube_model_reject(struct kube *kube, const char *group, const json_t *docum
     (void)json_object_update(records, graph_value(kube->graph, key));
     if (reason != NULL) {
         json_t *source = kube_annotation_of(document, SOURCE_ANNOTATION);
-        (void)json_object_set_new(records, id,
-                                  json_pack("{ss ss sO*}", "reason", reason, "message",
-                                            text_or(message, reason), "source", source));
+        put(records, id,
+            json_pack("{ss ss sO*}", "reason", reason, "message", text_or(message, reason),
+                      "source", source));
     } else {
         (void)json_object_del(records, id);
     }

@@ -50,7 +50,7 @@ static bool is_wildcard(const char *key)
 static const char *wider_key(struct kube *kube, const char *key)
 {
     const char *name = host_of(key);
-    const char *dot = strchr(strncmp(name, "**.", 3) == 0 ? name + 3 : name, '.');
+    const char *dot = strchr(after(name, "**.") != NULL ? name + 3 : name, '.');
     return dot == NULL ? NULL
                        : kube_printf(kube, "%.*s%s%s", (int)(name - key), key,
                                      *name == '*' ? "**" : "*", dot);
@@ -61,7 +61,7 @@ static const char *namespace_in(struct kube *kube, const char *id)
 {
     const char *start = strchrnul(id, '/');
     start += *start == '/';
-    return kube_printf(kube, "%.*s", (int)strcspn(start, "/"), start);
+    return kube_prefix(kube, start, strcspn(start, "/"));
 }
 
 /* Timestamps have whole seconds. A controller breaks ties by the order in which it saw objects. */
@@ -88,8 +88,7 @@ static enum kube_tenure tenure_on(struct kube *kube, const char *key, const char
     /* The result must not change when this update reports the host's new Routes. */
     const char *id = kube_printf(kube, "%s %s", key, namespace_);
     if (json_object_get(kube->incumbents, id) == NULL) {
-        (void)json_object_set_new(kube->incumbents, id,
-                                  json_integer(sink->had_host(sink->arg, key, namespace_)));
+        put(kube->incumbents, id, json_integer(sink->had_host(sink->arg, key, namespace_)));
     }
     return (enum kube_tenure)json_integer_value(json_object_get(kube->incumbents, id));
 }
@@ -192,7 +191,7 @@ static struct claim claim_from_json(struct kube *kube, const char *key, const js
 static const char *describe(struct kube *kube, const struct claim *holder, const char *key)
 {
     return kube_printf(kube, "an older %s in namespace %s has the host %s", holder->kind,
-                       holder->namespace_, host_of(key) + (strncmp(host_of(key), "**", 2) == 0));
+                       holder->namespace_, host_of(key) + (after(host_of(key), "**") != NULL));
 }
 
 static const json_t *owners_of(struct kube *kube, const char *key)
@@ -234,7 +233,7 @@ static const char *subdomain_objection(struct kube *kube, const char *key,
     json_t *facts = graph_facts(kube->graph, kube_printf(kube, "below %s", key));
     json_object_foreach(facts, id, fact)
     {
-        struct claim holder = {.kind = kube_printf(kube, "%.*s", (int)strcspn(id, "/"), id),
+        struct claim holder = {.kind = kube_prefix(kube, id, strcspn(id, "/")),
                                .namespace_ = namespace_in(kube, id),
                                .created = text_at(fact, "created")};
         const json_t *name;
@@ -313,7 +312,7 @@ void kube_claim_for_listener(const struct source *owner, const json_t *listener)
                                 .binding = value_at(listener, "binding"),
                                 .is_listener = true,
                                 .is_waiting = value_at(listener, "faults.Programmed") != NULL,
-                                .is_idle = text_is(text_at(listener, "protocol"), "HTTP") &&
+                                .is_idle = text_at_is(listener, "protocol", "HTTP") &&
                                            value_at(listener, "covered") == NULL,
                                 .is_edited = is_edited(owner)};
     const char *key = kube_host_key(kube, table, text_at(listener, "host"));
@@ -433,7 +432,7 @@ static const char *objection(struct kube *kube, const char *key, const struct cl
 static const char *owner_of_listener(struct kube *kube, const struct claim *claim)
 {
     const char *id = text_at(claim->binding, "id");
-    return kube_printf(kube, "%.*s", (int)(strrchr(id, '/') - id), id);
+    return kube_prefix(kube, id, strrchr(id, '/') - id);
 }
 
 /* A listener that allows the routes of the host's owner stays valid for those. */
@@ -443,7 +442,7 @@ static void refuse_listener(struct kube *kube, json_t *host, const struct claims
     const char *name = strrchr(text_at(claim->binding, "id"), '/') + 1;
     struct source owner = {.kube = kube, .id = owner_of_listener(kube, claim)};
     (void)kube_child(kube_child(host, "refused"), owner.id);
-    if (text_is(text_at(host, "name"), "*")) {
+    if (text_at_is(host, "name", "*")) {
         return;
     }
     if (admitted->count > 0) {
@@ -452,8 +451,7 @@ static void refuse_listener(struct kube *kube, json_t *host, const struct claims
             return;
         }
     }
-    (void)json_object_set_new(kube_child(kube_status_fact(&owner), "lostListeners"), name,
-                              json_string(reason));
+    put(kube_child(kube_status_fact(&owner), "lostListeners"), name, json_string(reason));
     kube_report_as(&owner, "HostAlreadyClaimed", KUBE_ERROR, NULL, "listener %s: %s", name, reason);
 }
 
@@ -461,9 +459,8 @@ static void refuse_listener(struct kube *kube, json_t *host, const struct claims
 static void note_parent(const struct claim *claim, const char *outcome, const char *reason)
 {
     if (claim->source != NULL && claim->binding != NULL) {
-        (void)json_object_set_new(kube_child(kube_status_fact(claim->source), outcome),
-                                  owner_of_listener(claim->source->kube, claim),
-                                  json_string(reason));
+        put(kube_child(kube_status_fact(claim->source), outcome),
+            owner_of_listener(claim->source->kube, claim), json_string(reason));
     }
 }
 
@@ -497,7 +494,7 @@ static void admit(struct kube *kube, json_t *host, struct claims *admitted,
         kube_append(host, "owners", claim_to_json(claim));
     }
     /* A listener without a hostname reserves no host, not even the catch-all. */
-    if (claim->is_listener && text_is(text_at(host, "name"), "*")) {
+    if (claim->is_listener && text_at_is(host, "name", "*")) {
         return;
     }
     if (admitted->count == 0) {

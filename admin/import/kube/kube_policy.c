@@ -163,7 +163,7 @@ static void add_gateways(const struct source *source, bool are_foreign, json_t *
     json_object_foreach(source->listeners, listener, gateway)
     {
         const char *name = kube_is_listed("Gateway/*", listener, "") ? strrchr(listener, '/') : "/";
-        if ((strncmp(text_of(gateway), own, strlen(own)) != 0) == are_foreign) {
+        if ((after(text_of(gateway), own) == NULL) == are_foreign) {
             add_target(source->kube, text_of(gateway), name + 1, out);
         }
     }

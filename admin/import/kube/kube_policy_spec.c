@@ -132,7 +132,7 @@ static void read_message(const struct reading *reading, const ProtobufCMessageDe
                    kube->options.no_external_names) {
             fail(reading, path, "names an address, and skein-kube runs with --no-external-names");
         } else if (json_is_object(value) && field_content(type, field) != CONTENT_LITERAL) {
-            (void)json_object_set_new(object, key, read_secret(reading, path, value));
+            put(object, key, read_secret(reading, path, value));
         } else if (text_is(key, "clientCertificate")) {
             read_client_certificate(reading, path, value);
         } else if (field->type == PROTOBUF_C_TYPE_MESSAGE &&
@@ -142,7 +142,7 @@ static void read_message(const struct reading *reading, const ProtobufCMessageDe
         KUBE_EACH(item, json_object_get(object, key))
         {
             const char *text = text_of(item); /* cluster-wide AddressLists are in kube-system */
-            if (strncmp(text, "list:", 5) == 0 && strchr(text, '/') == NULL) {
+            if (after(text, "list:") != NULL && strchr(text, '/') == NULL) {
                 (void)json_string_set(item, kube_printf(kube, "list:kube-system/%s", text + 5));
             }
         }

@@ -83,14 +83,12 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
         return false;
     }
     if (kube->live && !text_is(namespace_, text_or(text_at(host, "namespace"), namespace_))) {
-        (void)json_object_set_new(value_at(route, "metadata.annotations"), KUBE_GUEST_ANNOTATION,
-                                  json_string("true"));
+        put(value_at(route, "metadata.annotations"), KUBE_GUEST_ANNOTATION, json_string("true"));
     }
     bool is_incumbent = kube_is_incumbent(kube, text_at(host, "key"), namespace_);
     if (text_is(source->kind, "Ingress")) {
-        (void)json_object_set_new(kube_child(kube_status_fact(source), "routes"),
-                                  kube_printf(kube, "Route/%s/%s", namespace_, name),
-                                  json_boolean(is_incumbent));
+        put(kube_child(kube_status_fact(source), "routes"),
+            kube_printf(kube, "Route/%s/%s", namespace_, name), json_boolean(is_incumbent));
     }
     /* A mistake in an edit must not give the host to another namespace. */
     if (text_is(namespace_, text_at(host, "namespace")) && is_incumbent) {
@@ -101,8 +99,7 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
     const json_t *table;
     KUBE_EACH(table, tables)
     {
-        (void)json_object_set_new(
-            kube_child(kube_child(host, "claims"), text_of(table)), key,
+        put(kube_child(kube_child(host, "claims"), text_of(table)), key,
             json_sprintf("%s %s/%s", source->kind, source->namespace_, source->name));
     }
     if (value_at(spec, "tls") != NULL) {
@@ -197,7 +194,7 @@ static bool tests_client_address(const json_t *spec)
 static bool restricts_access(const json_t *spec)
 {
     return tests_client_address(spec) || value_at(spec, "auth") != NULL ||
-           text_is(text_at(spec, "waf.mode"), "Block");
+           text_at_is(spec, "waf.mode", "Block");
 }
 
 void kube_emit_route(struct source *source, const json_t *at, json_t *host, json_t *spec)
@@ -226,9 +223,8 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
     }
     json_t *tenant = kube_tenant(source, host);
     /* The certificate that a solver obtains may be what the other Ingress lacks. */
-    bool is_host_blocked =
-        value_at(tenant, "blocked") != NULL &&
-        !(text_is(text_at(spec, "pathType"), "Exact") && ingress_is_challenge(spec));
+    bool is_host_blocked = value_at(tenant, "blocked") != NULL &&
+                           !(text_at_is(spec, "pathType", "Exact") && ingress_is_challenge(spec));
     if (is_host_blocked && !source->blocked) {
         kube_report_as(
             source, "Invalid", KUBE_ERROR, at,

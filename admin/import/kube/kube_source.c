@@ -15,13 +15,12 @@ struct source kube_source(struct kube *kube, const char *id)
     const json_t *origin = json_object_get(kube->objects, id);
     struct source source = {.kube = kube,
                             .id = id,
-                            .kind = kube_printf(kube, "%.*s", (int)(first - id), id),
-                            .namespace_ =
-                                kube_printf(kube, "%.*s", (int)(second - first - 1), first + 1),
+                            .kind = kube_prefix(kube, id, first - id),
+                            .namespace_ = kube_prefix(kube, first + 1, second - first - 1),
                             .name = second + 1,
                             .object = kube_object(kube, id),
                             .file = text_at(origin, "file"),
-                            .order = (size_t)json_integer_value(value_at(origin, "order"))};
+                            .order = (size_t)integer_at(origin, "order")};
     json_t *annotations = value_at(source.object, "metadata.annotations");
     if (annotations != NULL && !json_is_object(annotations)) {
         kube_report(&source, KUBE_BLOCK, annotations, "annotations must be a mapping");

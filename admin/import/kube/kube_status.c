@@ -36,7 +36,7 @@ const json_t *kube_find_entry(const json_t *list, const char *field, const char 
     const json_t *entry;
     KUBE_EACH(entry, list)
     {
-        if (text_is(text_at(entry, field), value)) {
+        if (text_at_is(entry, field, value)) {
             return entry;
         }
     }
@@ -68,8 +68,7 @@ static json_t *condition(const struct report *report, const char *type, const js
     }
     const char *status =
         fault == NULL || negative || value_at(fault, "tolerated") != NULL ? "True" : "False";
-    const char *since =
-        text_is(text_at(old, "status"), status) ? text_at(old, "lastTransitionTime") : "";
+    const char *since = text_at_is(old, "status", status) ? text_at(old, "lastTransitionTime") : "";
     json_t *result = json_pack("{ss ss ss}", "type", type, "status", status, "lastTransitionTime",
                                text_or(since, report->now));
     if (!text_is(report->source.kind, "Route")) {
@@ -119,8 +118,8 @@ static json_t *merge_entries(const json_t *old, const char *field, const char *u
     json_t *entry;
     KUBE_EACH(entry, old)
     {
-        (void)json_array_append(
-            merged, text_is(text_at(entry, field), us) ? json_array_get(ours, used++) : entry);
+        (void)json_array_append(merged, text_at_is(entry, field, us) ? json_array_get(ours, used++)
+                                                                     : entry);
     }
     while (used < json_array_size(ours) && json_array_size(merged) < limit) {
         (void)json_array_append(merged, json_array_get(ours, used++));
@@ -251,7 +250,7 @@ static void parents_status(const struct report *report, json_t *status, const ch
         const json_t *previous;
         KUBE_EACH(previous, old)
         {
-            if (text_is(text_at(previous, "controllerName"), us) &&
+            if (text_at_is(previous, "controllerName", us) &&
                 json_equal(value_at(previous, field), value_at(parent, "ref"))) {
                 break;
             }
@@ -385,8 +384,8 @@ static void refuse(struct kube *kube, const char *id, const char *refused_id, js
     struct source source = {.kube = kube, .id = id};
     if (!text_at_is(record, "reason", KUBE_UPGRADE_PENDING)) {
         kube_set(kube_status_fact(&source), "refusal", json_incref(record));
-        (void)json_object_set_new(kube_child(kube_status_fact(&source), "lost"), refused_id,
-                                  json_boolean(text_at_is(record, "reason", "HostAlreadyClaimed")));
+        put(kube_child(kube_status_fact(&source), "lost"), refused_id,
+            json_boolean(text_at_is(record, "reason", "HostAlreadyClaimed")));
     }
     kube_report_as(&source, text_at(record, "reason"), KUBE_ERROR, NULL, "%s",
                    text_at(record, "message"));

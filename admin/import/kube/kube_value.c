@@ -48,7 +48,7 @@ void kube_set(json_t *object, const char *path, json_t *value)
     for (const char *dot; (dot = strchr(path, '.')) != NULL; path = dot + 1) {
         object = child(object, path, (size_t)(dot - path));
     }
-    (void)json_object_set_new(object, path, value);
+    put(object, path, value);
 }
 
 void kube_append(json_t *object, const char *path, json_t *value)
@@ -183,8 +183,8 @@ void kube_report_as(struct source *source, const char *reason, enum kube_outcome
     va_end(args);
     if (source->kube->live) {
         utf8_clean(text);
-        (void)json_object_set_new(kube_child(kube_status_fact(source), "problems"), text,
-                                  json_string(text_or(reason, reasons[outcome])));
+        put(kube_child(kube_status_fact(source), "problems"), text,
+            json_string(text_or(reason, reasons[outcome])));
         return;
     }
     import_note(source->kube->import, outcome == KUBE_NOTE ? IMPORT_NOTE : IMPORT_ERROR,
@@ -227,7 +227,7 @@ const json_t *kube_constant(struct kube *kube, const char *yaml)
         struct err_info err = {0};
         int rc = yaml_parse_one(yaml, strlen(yaml), &parsed, NULL, &err);
         ASSERT(rc == RC_OK);
-        (void)json_object_set_new(kube->shapes, yaml, parsed);
+        put(kube->shapes, yaml, parsed);
     }
     return parsed;
 }

@@ -106,7 +106,7 @@ json_t *kube_normalise(json_t *value)
     json_object_foreach(value, key, member)
     {
         if (!json_is_null(member) && !text_is(key, "managedFields")) {
-            (void)json_object_set_new(copy, key, kube_normalise(member));
+            put(copy, key, kube_normalise(member));
         }
     }
     KUBE_EACH(member, value)
@@ -150,8 +150,7 @@ static const struct known_kind *find_kind(const struct source *source)
     const char *version = text_at(source->object, "apiVersion");
     for (size_t i = 0; i < ARRAY_LEN(known_kinds); i++) {
         const char *prefix = known_kinds[i].version_prefix;
-        if (keyword_matches(source->kind, known_kinds[i].kind) &&
-            strncmp(version, prefix, strlen(prefix)) == 0) {
+        if (keyword_matches(source->kind, known_kinds[i].kind) && after(version, prefix) != NULL) {
             return &known_kinds[i];
         }
     }
@@ -168,7 +167,7 @@ static void index_targets(struct source *policy, const json_t *target)
     if (json_is_object(target)) {
         const char *key =
             kube_printf(policy->kube, "%s/%s", text_at(target, "kind"), text_at(target, "name"));
-        (void)json_object_set_new(policy->kube->targets, key, json_string(policy->kind));
+        put(policy->kube->targets, key, json_string(policy->kind));
     }
 }
 
@@ -222,10 +221,9 @@ static bool index_object(struct source *source)
     if (json_object_get(kube->objects, id) != NULL) {
         kube_report(source, KUBE_NOTE, NULL, "replaces an earlier object of the same name");
     }
-    (void)json_object_set_new(kube->objects, id,
-                              json_pack("{sO so sI}", "object", source->object, "file",
-                                        json_string_nocheck(source->file), "order",
-                                        (json_int_t)json_object_size(kube->objects)));
+    put(kube->objects, id,
+        json_pack("{sO so sI}", "object", source->object, "file", json_string_nocheck(source->file),
+                  "order", (json_int_t)json_object_size(kube->objects)));
     if (text_is(kube_annotation_text(source, "ingressclass.kubernetes.io/is-default-class"),
                 "true")) {
         /* An Ingress without a class finds it under the empty name. */

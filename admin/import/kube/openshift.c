@@ -73,7 +73,7 @@ static bool has_admission(const struct source *source, const char *status)
     {
         KUBE_EACH(condition, value_at(router, "conditions"))
         {
-            if (text_is(text_at(condition, "type"), "Admitted") &&
+            if (text_at_is(condition, "type", "Admitted") &&
                 keyword_matches(text_at(condition, "status"), status)) {
                 return true;
             }

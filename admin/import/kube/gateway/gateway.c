@@ -16,7 +16,7 @@ bool gateway_is_ip(const char *text)
 void gateway_class_task(struct kube *kube, const char *id)
 {
     struct source source = kube_source(kube, id);
-    if (!text_is(text_at(source.object, "spec.controllerName"), GATEWAY_CONTROLLER)) {
+    if (!text_at_is(source.object, "spec.controllerName", GATEWAY_CONTROLLER)) {
         return;
     }
     kube_set(kube_status_fact(&source), "ours", json_true());
@@ -59,12 +59,12 @@ const char *gateway_transport(const json_t *listener)
 
 bool gateway_is_udp(const json_t *listener)
 {
-    return text_is(text_at(listener, "protocol"), "UDP");
+    return text_at_is(listener, "protocol", "UDP");
 }
 
 bool gateway_is_layer4(const json_t *listener)
 {
-    return text_is(text_at(listener, "protocol"), "TCP") || gateway_is_udp(listener);
+    return text_at_is(listener, "protocol", "TCP") || gateway_is_udp(listener);
 }
 
 const char *gateway_port_id(struct kube *kube, const json_t *listener)
@@ -77,13 +77,13 @@ static bool terminates_tls(const json_t *given)
 {
     const char *protocol = text_at(given, "protocol");
     return text_is(protocol, "HTTPS") ||
-           (text_is(protocol, "TLS") && !text_is(text_at(given, "tls.mode"), "Passthrough"));
+           (text_is(protocol, "TLS") && !text_at_is(given, "tls.mode", "Passthrough"));
 }
 
 static const char *protocol_kinds(struct source *owner, const json_t *given, json_t *listener)
 {
     const char *protocol = text_at(given, "protocol");
-    bool passthrough = text_is(text_at(given, "tls.mode"), "Passthrough");
+    bool passthrough = text_at_is(given, "tls.mode", "Passthrough");
     if (text_is(protocol, "HTTP") || (text_is(protocol, "HTTPS") && !passthrough)) {
         return "HTTPRoute GRPCRoute";
     }
@@ -184,7 +184,7 @@ static void add_client_auth(struct source *owner, const struct source *gateway, 
     const json_t *entry;
     KUBE_EACH(entry, value_at(gateway->object, "spec.tls.frontend.perPort"))
     {
-        if (text_is(text_at(entry, "port"), text_at(given, "port"))) {
+        if (text_at_is(entry, "port", text_at(given, "port"))) {
             validation = value_at(entry, "tls.validation");
         }
     }
@@ -198,7 +198,7 @@ static void add_client_auth(struct source *owner, const struct source *gateway, 
                         "no CA certificate for clients is usable");
         return;
     }
-    bool optional = text_is(text_at(validation, "mode"), "AllowInsecureFallback");
+    bool optional = text_at_is(validation, "mode", "AllowInsecureFallback");
     kube_set(listener, "binding.clientAuth",
              json_pack("{ss ss}", "policy", optional ? "Unverified" : "Required", "ca", ca));
 }
@@ -285,7 +285,7 @@ static bool is_ours(const struct source *gateway)
 {
     return gateway->object != NULL &&
            (!gateway->kube->live ||
-            text_is(text_at(class_of(gateway), "spec.controllerName"), GATEWAY_CONTROLLER));
+            text_at_is(class_of(gateway), "spec.controllerName", GATEWAY_CONTROLLER));
 }
 
 #define REFERENCE  "{group: x, kind: x, namespace: x, name: x}"

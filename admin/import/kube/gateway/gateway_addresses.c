@@ -67,7 +67,7 @@ static json_t *address_set(struct kube *kube, const json_t *list)
     {
         const char *address = gateway_canonical_ip(kube, text_of(item));
         if (*address != '\0') {
-            (void)json_object_set_new(set, address, json_true());
+            put(set, address, json_true());
         }
     }
     return set;
@@ -110,7 +110,7 @@ static bool is_held_by(const struct address_book *book, const char *address,
 static void hold(const struct address_book *book, const char *address, const struct source *gateway)
 {
     if (json_object_get(book->holders, address) == NULL && is_offered(book, address)) {
-        (void)json_object_set_new(book->holders, address, json_string(gateway->namespace_));
+        put(book->holders, address, json_string(gateway->namespace_));
     }
 }
 
@@ -255,11 +255,10 @@ static void record(const struct address_book *book, struct source *gateway)
     KUBE_EACH(item, own)
     {
         const char *earlier = text_of(json_object_get(holdings, gateway->id));
-        (void)json_object_set_new(
-            holdings, gateway->id,
+        put(holdings, gateway->id,
             json_sprintf("%s%s%s", earlier, item_at > 0 ? " " : "", text_of(item)));
-        (void)json_object_set_new(holdings, kube_printf(kube, "address %s", text_of(item)),
-                                  json_string(gateway->namespace_));
+        put(holdings, kube_printf(kube, "address %s", text_of(item)),
+            json_string(gateway->namespace_));
     }
     (void)json_object_update(book->all->now, holdings);
 }

@@ -17,8 +17,8 @@ struct parent {
 
 const char *gateway_host(struct kube *kube, const char *hostname)
 {
-    return strncmp(hostname, "*.", 2) == 0 ? kube_printf(kube, "*%s", hostname)
-                                           : text_or(hostname, "*");
+    return after(hostname, "*.") != NULL ? kube_printf(kube, "*%s", hostname)
+                                         : text_or(hostname, "*");
 }
 
 /* a.b.test gives **.b.test, then **.test, then *, then NULL. */
@@ -77,7 +77,7 @@ static void check_merge(struct source *source, const struct parent *parent, cons
     json_t *first = kube_child(source->kube->emitted, kube_printf(source->kube, "table %s", table));
     const char *gateway = text_at(parent->plan, "gateway");
     kube_set_text(first, "id", text_or(text_at(first, "id"), gateway));
-    if (!text_is(text_at(first, "id"), gateway)) {
+    if (!text_at_is(first, "id", gateway)) {
         kube_report(source, KUBE_BLOCK, parent->ref,
                     "%s and %s would share the same listeners; give them spec.addresses, or import "
                     "them separately",
@@ -91,7 +91,7 @@ static void join(struct source *source, const struct parent *parent, const json_
     struct kube *kube = source->kube;
     if (value_at(listener, "faults.Programmed") != NULL) {
         /* A route keeps the host that it had while the listener's Secret is missing. */
-        if (kube->live && text_is(text_at(listener, "table"), "https") &&
+        if (kube->live && text_at_is(listener, "table", "https") &&
             value_at(listener, "faults.Conflicted") == NULL) {
             json_t *fact = kube_join_host(source, "https", host);
             (void)kube_child(fact, "tables");
@@ -291,7 +291,7 @@ void gateway_route_task(struct kube *kube, const char *id)
                                     text_or(text_at(item, "namespace"), source.namespace_)};
         parent.id =
             kube_printf(kube, "%s/%s/%s", parent.kind, parent.namespace_, text_at(item, "name"));
-        if (value_at(item, "group") == NULL || text_is(text_at(item, "group"), GATEWAY_GROUP)) {
+        if (value_at(item, "group") == NULL || text_at_is(item, "group", GATEWAY_GROUP)) {
             parent.plan = gateway_plan(kube, parent.id);
         }
         if (parent.plan != NULL && ancestors == NULL) {

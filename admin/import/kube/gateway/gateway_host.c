@@ -161,9 +161,9 @@ static struct ranked rank_rule(struct kube *kube, const json_t *rule, size_t ord
     json_t *spec = value_at(rule, "spec");
     const char *path = text_at(spec, "path");
     struct ranked ranked = {.spec = spec, .path = path, .order = order};
-    if (text_is(text_at(spec, "pathType"), "Regex")) {
+    if (text_at_is(spec, "pathType", "Regex")) {
         /* A gRPC method of any service ranks just above the prefix /. */
-        ranked.demoted = strncmp(path, GRPC_ANY_SERVICE, strlen(GRPC_ANY_SERVICE)) == 0;
+        ranked.demoted = after(path, GRPC_ANY_SERVICE) != NULL;
         ranked.base = ranked.demoted ? 0 : PATH_RANKS - 2;
         ranked.path = "[]";
         ranked.conditions = strlen(path) << 24;
@@ -174,8 +174,7 @@ static struct ranked rank_rule(struct kube *kube, const json_t *rule, size_t ord
         ranked.base = MIN(json_array_size(segments), (size_t)PATH_RANKS - 3);
         ranked.path = kube_dump(kube, segments);
     }
-    ranked.base = ((size_t)json_integer_value(value_at(rule, "rank")) * PATH_RANKS + ranked.base) *
-                  MATCH_RANKS;
+    ranked.base = ((size_t)integer_at(rule, "rank") * PATH_RANKS + ranked.base) * MATCH_RANKS;
     ranked.conditions += (json_array_size(value_at(spec, "match.methods")) << 16) +
                          (json_array_size(value_at(spec, "match.headers")) << 8) +
                          json_array_size(value_at(spec, "match.query"));
@@ -206,8 +205,7 @@ static void set_priorities(struct kube *kube, const json_t *rules)
         ranked[i] = rank_rule(kube, json_array_get(rules, i), i);
     }
     qsort(ranked, count, sizeof(*ranked), compare_ranks);
-    bool needed =
-        json_integer_value(value_at(json_array_get(rules, count - 1), "rank")) < HOST_RANKS - 1;
+    bool needed = integer_at(json_array_get(rules, count - 1), "rank") < HOST_RANKS - 1;
     for (size_t i = 1; i < count; i++) {
         needed |= ranked[i].demoted;
         needed |= compare_paths(&ranked[i - 1], &ranked[i]) == 0 && ranked[i].conditions > 0 &&
@@ -271,8 +269,7 @@ static bool merge_schemes(struct kube *kube, const json_t *host, const json_t *p
 {
     if (secure == NULL || value_at(secure, "tls.clientAuth") != NULL ||
         !has_same_backends(kube, plain, secure) ||
-        json_integer_value(value_at(plain, "priority")) !=
-            json_integer_value(value_at(secure, "priority")) ||
+        integer_at(plain, "priority") != integer_at(secure, "priority") ||
         kube_is_claimed(kube, host, plain) || kube_is_claimed(kube, host, secure) ||
         value_at(host, "passesTls") != NULL) {
         return false;

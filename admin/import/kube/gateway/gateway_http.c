@@ -71,7 +71,7 @@ static void add_grpc_match(struct kube *kube, const json_t *match, json_t *spec)
 {
     const char *service = text_at(match, "method.service");
     const char *method = text_at(match, "method.method");
-    if (text_is(text_at(match, "method.type"), "RegularExpression") ||
+    if (text_at_is(match, "method.type", "RegularExpression") ||
         (*service == '\0' && *method != '\0')) {
         kube_set_text(spec, "pathType", "Regex");
         kube_set_text(spec, "path",
@@ -176,7 +176,7 @@ static void add_cors_list(const json_t *filter, const char *name, const char *sa
 static const char *cors_origin(struct kube *kube, const char *origin)
 {
     if (draft_is_listed(origin, "https://*:443 http://*:80")) {
-        origin = kube_printf(kube, "%.*s", (int)(strrchr(origin, ':') - origin), origin);
+        origin = kube_prefix(kube, origin, strrchr(origin, ':') - origin);
     }
     const char *star = strstr(origin, "://*");
     return star != NULL ? kube_printf(kube, "%.*s://*%s", (int)(star - origin), origin, star + 3)
@@ -188,7 +188,7 @@ static void add_cors(struct source *source, const json_t *filter, json_t *spec)
     if (json_array_size(value_at(filter, "allowOrigins")) == 0) {
         return;
     }
-    bool credentials = text_is(text_at(filter, "allowCredentials"), "true");
+    bool credentials = text_at_is(filter, "allowCredentials", "true");
     const char *all = credentials ? "**" : "*"; /* browsers refuse a star with credentials */
     json_t *cors = json_pack("{sb so}", "allowCredentials", credentials, "maxAge",
                              json_sprintf("%ss", text_or(text_at(filter, "maxAge"), "5")));
@@ -239,7 +239,7 @@ static uint64_t read_duration(struct source *source, const json_t *rule, const c
         len += strcspn(text + len, "0123456789");
         struct err_info err = {0};
         uint64_t ms = 0;
-        if (duration_parse(kube_printf(source->kube, "%.*s", (int)len, text), &ms, &err) != RC_OK) {
+        if (duration_parse(kube_prefix(source->kube, text, len), &ms, &err) != RC_OK) {
             kube_report(source, KUBE_BLOCK, value, "%s: %s", path, err.text);
             return 0;
         }
@@ -343,7 +343,7 @@ static void add_session(struct source *source, const json_t *rule, size_t index,
     if (lifetime_ms == 0) {
         return;
     }
-    if (is_cookie && text_is(text_at(session, "cookieConfig.lifetimeType"), "Permanent")) {
+    if (is_cookie && text_at_is(session, "cookieConfig.lifetimeType", "Permanent")) {
         lifetime_ms = MAX(lifetime_ms, UINT64_C(1000));
         set_duration(spec, "sticky.maxAge", MIN(lifetime_ms, 400 * DAY_MS));
     } else {

@@ -15,7 +15,7 @@ enum priority { OWNS_THE_ADDRESS, LISTED_BEFORE, FIRST_IN_ORDER };
 
 static bool has_own_listener(const json_t *listener)
 {
-    return strncmp(text_at(listener, "group"), "listener ", strlen("listener ")) == 0;
+    return after(text_at(listener, "group"), "listener ") != NULL;
 }
 
 static const char *certificates_key(struct kube *kube, const json_t *listener)
@@ -36,7 +36,7 @@ static void choose_namespace(const struct gateway_allotment *all, const struct s
                             text_is(text_of(json_object_get(all->before, key)), owner->namespace_),
                         [FIRST_IN_ORDER] = true};
     if (qualifies[priority] && json_object_get(all->now, key) == NULL) {
-        (void)json_object_set_new(all->now, key, json_string(owner->namespace_));
+        put(all->now, key, json_string(owner->namespace_));
     }
 }
 
@@ -55,7 +55,7 @@ static bool list_certificates(const struct source *owner, const json_t *secrets,
     }
     KUBE_EACH(secret, secrets)
     {
-        (void)json_object_set_new(listed, text_of(secret), json_string(owner->id));
+        put(listed, text_of(secret), json_string(owner->id));
     }
     return true;
 }
@@ -119,7 +119,7 @@ static bool secret_covers(struct kube *kube, const char *id, const char *host)
     struct err_info err = {0};
     struct tls_cert *certificate = NULL;
     bool covers = tls_cert_read(&pair, 1, &certificate, &err) == RC_OK &&
-                  tls_cert_covers(certificate, host + (strncmp(host, "**", 2) == 0));
+                  tls_cert_covers(certificate, host + (after(host, "**") != NULL));
     tls_cert_unref(certificate);
     return covers;
 }
@@ -147,8 +147,8 @@ json_t *gateway_binding(struct kube *kube, const json_t *listener, const char *h
 void gateway_record_holdings(struct kube *kube, json_t *document, const json_t *holdings)
 {
     if (kube->live) {
-        (void)json_object_set_new(value_at(document, "metadata.annotations"),
-                                  KUBE_HOLDINGS_ANNOTATION, json_string(kube_dump(kube, holdings)));
+        put(value_at(document, "metadata.annotations"), KUBE_HOLDINGS_ANNOTATION,
+            json_string(kube_dump(kube, holdings)));
     }
 }
 

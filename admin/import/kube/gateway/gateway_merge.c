@@ -52,7 +52,7 @@ static void check_siblings(struct source *owner, json_t *listener)
     const json_t *other;
     KUBE_EACH(other, value_at(owner->fact, "listeners"))
     {
-        if (other == listener || !text_is(text_at(listener, "port"), text_at(other, "port")) ||
+        if (other == listener || !text_at_is(listener, "port", text_at(other, "port")) ||
             gateway_is_udp(listener) != gateway_is_udp(other) || !takes_part(other)) {
             continue;
         }
@@ -73,7 +73,7 @@ static void check_precedence(const struct merge *merge, struct source *set, json
     const json_t *current = json_object_get(merge->transports, port_key(kube, listener));
     json_t *tally = kube_child(
         merge->counts, kube_printf(kube, "%s %s", text_at(set->fact, "gateway"), set->namespace_));
-    json_int_t count = json_integer_value(value_at(tally, "count")) + 1;
+    json_int_t count = integer_at(tally, "count") + 1;
     kube_set(tally, "count", json_integer(count));
     if (count > NAMESPACE_LISTENERS_MAX) {
         gateway_disable(set, listener, "Accepted", "TooManyListeners",
@@ -94,8 +94,7 @@ static void check_precedence(const struct merge *merge, struct source *set, json
 static void add_listener(const struct merge *merge, struct kube *kube, json_t *listener)
 {
     if (json_object_get(merge->transports, port_key(kube, listener)) == NULL) {
-        (void)json_object_set_new(merge->transports, port_key(kube, listener),
-                                  json_string(gateway_transport(listener)));
+        put(merge->transports, port_key(kube, listener), json_string(gateway_transport(listener)));
     }
     (void)json_object_set(merge->hostnames, hostname_key(kube, listener, text_at(listener, "host")),
                           listener);
@@ -172,7 +171,7 @@ bool gateway_is_isolated(struct kube *kube, const json_t *listener, const char *
 
 bool gateway_is_tls(const json_t *listener)
 {
-    return text_is(text_at(listener, "protocol"), "TLS");
+    return text_at_is(listener, "protocol", "TLS");
 }
 
 /* A new Gateway of the same name has the same set, and no other Gateway has it. */
@@ -193,8 +192,7 @@ void gateway_group_listeners(const struct gateway_allotment *all)
     for (size_t i = 0; i < all->count; i++) {
         KUBE_EACH(listener, value_at(all->owners[i].fact, "listeners"))
         {
-            if (text_is(text_at(listener, "protocol"), "HTTPS") &&
-                value_at(listener, "table") != NULL) {
+            if (text_at_is(listener, "protocol", "HTTPS") && value_at(listener, "table") != NULL) {
                 const char *key = kube_printf(kube, "%s %s", text_at(listener, "binding.gateway"),
                                               text_at(listener, "port"));
                 kube_append(kube_child(ports, key), "listeners", json_incref(listener));

@@ -85,7 +85,7 @@ static bool overlaps(const struct ports *ports, const struct socket *socket)
     }
     const char *shared = text_of(
         json_object_get(ports->users, kube_printf(ports->all->kube, "port %s", socket->port_id)));
-    return *shared != '\0' && (socket->is_exclusive || strncmp(shared, "Tcp", strlen("Tcp")) == 0);
+    return *shared != '\0' && (socket->is_exclusive || after(shared, "Tcp") != NULL);
 }
 
 /*
@@ -160,8 +160,8 @@ static void take(const struct ports *ports, const struct source *owner, const js
     const json_t *key;
     KUBE_EACH(key, socket->keys)
     {
-        (void)json_object_set_new(ports->users, text_of(key), json_string(socket->user));
-        (void)json_object_set_new(holdings, text_of(key), json_string(socket->use));
+        put(ports->users, text_of(key), json_string(socket->user));
+        put(holdings, text_of(key), json_string(socket->use));
     }
     (void)json_object_update(ports->all->now, holdings);
     if (socket->addresses != NULL) {
@@ -205,8 +205,8 @@ static bool is_shown_as_programmed(const struct source *owner, const json_t *lis
     const json_t *entry =
         kube_find_entry(value_at(observed, "status.listeners"), "name", text_at(listener, "name"));
     const json_t *condition = kube_find_entry(value_at(entry, "conditions"), "type", "Programmed");
-    return text_is(text_at(condition, "status"), "True") &&
-           json_integer_value(value_at(condition, "observedGeneration")) ==
+    return text_at_is(condition, "status", "True") &&
+           integer_at(condition, "observedGeneration") ==
                strtoll(text_at(owner->object, "metadata.generation"), NULL, 10);
 }
 
@@ -223,12 +223,11 @@ static void offer_port(const struct ports *ports, struct source *owner, json_t *
     }
     const json_t *gateway = json_object_get(ports->all->plans, text_at(owner->fact, "gateway"));
     struct socket socket = socket_of(owner, gateway, listener);
-    bool may_open =
-        socket.addresses != NULL
-            ? !text_is(text_at(listener, "faults.Conflicted.reason"), "ProtocolConflict")
-            : value_at(owner->fact, "faults.Programmed") == NULL &&
-                  (value_at(listener, "faults.Accepted") == NULL ||
-                   value_at(listener, "covered") != NULL);
+    bool may_open = socket.addresses != NULL
+                        ? !text_at_is(listener, "faults.Conflicted.reason", "ProtocolConflict")
+                        : value_at(owner->fact, "faults.Programmed") == NULL &&
+                              (value_at(listener, "faults.Accepted") == NULL ||
+                               value_at(listener, "covered") != NULL);
     if (socket.addresses == NULL && is_node_port(&socket)) {
         evidence = NO_EVIDENCE;
     }
@@ -259,9 +258,8 @@ static void assign_ports(const struct gateway_allotment *all)
     for (void *at = json_object_iter(reserved); at != NULL;
          at = json_object_iter_next(reserved, at)) {
         const char *user = text_of(json_object_iter_value(at));
-        (void)json_object_set_new(ports.users,
-                                  kube_printf(kube, "port %s", json_object_iter_key(at)),
-                                  json_string(strchr(user, '-') != NULL ? user : "IngressClass"));
+        put(ports.users, kube_printf(kube, "port %s", json_object_iter_key(at)),
+            json_string(strchr(user, '-') != NULL ? user : "IngressClass"));
     }
     for (enum gateway_evidence evidence = HELD_BEFORE; evidence <= NO_EVIDENCE; evidence++) {
         for (size_t i = 0; i < all->count; i++) {

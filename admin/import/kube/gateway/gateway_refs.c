@@ -40,8 +40,7 @@ bool gateway_is_granted(const struct source *source, const char *kind, const jso
         KUBE_EACH(to, value_at(kube_object(kube, json_object_iter_key(at)), "spec.to"))
         {
             if (value_at(to, "kind") != NULL && gateway_is_kind(to, kind) &&
-                (value_at(to, "name") == NULL ||
-                 text_is(text_at(to, "name"), text_at(ref, "name")))) {
+                (value_at(to, "name") == NULL || text_at_is(to, "name", text_at(ref, "name")))) {
                 return true;
             }
         }
@@ -110,7 +109,7 @@ static json_t *policy_tls(struct source *policy, const json_t *validation, const
     const json_t *name;
     KUBE_EACH(name, value_at(validation, "subjectAltNames"))
     {
-        const char *field = text_is(text_at(name, "type"), "URI") ? "uri" : "hostname";
+        const char *field = text_at_is(name, "type", "URI") ? "uri" : "hostname";
         kube_append(spec, "tls.subjectAltNames", json_string(text_at(name, field)));
     }
     if (!kube_try(policy, "Backend", "policy", spec)) {
@@ -136,7 +135,7 @@ void gateway_policy_task(struct kube *kube, const char *id)
     }
     const json_t *validation = value_at(policy.object, "spec.validation");
     const char *ca = gateway_read_ca(&policy, value_at(validation, "caCertificateRefs"), status);
-    if (*ca == '\0' && !text_is(text_at(validation, "wellKnownCACertificates"), "System")) {
+    if (*ca == '\0' && !text_at_is(validation, "wellKnownCACertificates", "System")) {
         kube_fault(status, "Accepted", "NoValidCACertificate", "no CA certificate is usable");
     }
     json_t *tls = policy_tls(&policy, validation, ca, status);
@@ -346,10 +345,10 @@ void gateway_add_targets(struct source *source, const char *home, const json_t *
         (void)json_object_update(target, json_array_get(edits, ref_at)); /* either may be NULL */
         target = target != NULL ? target : failing_target(source);
         const char *key = kube_dump(kube, target);
-        json_int_t weight = weight_of(source, ref) +
-                            json_integer_value(value_at(json_object_get(targets, key), "weight"));
+        json_int_t weight =
+            weight_of(source, ref) + integer_at(json_object_get(targets, key), "weight");
         kube_set(target, "weight", json_integer(weight));
-        (void)json_object_set_new(targets, key, target);
+        put(targets, key, target);
         largest = MAX(largest, weight);
     }
     if (largest == 0) {
@@ -360,8 +359,7 @@ void gateway_add_targets(struct source *source, const char *home, const json_t *
          at = json_object_iter_next(targets, at)) {
         json_t *target = json_object_iter_value(at);
         json_t *weight = value_at(target, "weight");
-        if (json_object_size(targets) > 1 &&
-            text_is(text_at(target, "backend"), GATEWAY_NO_BACKEND)) {
+        if (json_object_size(targets) > 1 && text_at_is(target, "backend", GATEWAY_NO_BACKEND)) {
             kube_set(target, "keepShare", json_true());
         }
         (void)json_integer_set(

@@ -35,7 +35,7 @@ void gateway_class_status(const struct report *report, json_t *status)
 
 bool gateway_concerns_port(const json_t *refusal)
 {
-    return strncmp(text_at(refusal, "reason"), "Port", strlen("Port")) == 0;
+    return after(text_at(refusal, "reason"), "Port") != NULL;
 }
 
 /* Adds what the tasks after the plan, and Skein itself, have found. */
@@ -149,11 +149,11 @@ static void add_addresses(struct kube *kube, json_t *plan, json_t *status)
 
 static bool allows_insecure_fallback(const json_t *frontend)
 {
-    bool found = text_is(text_at(frontend, "default.validation.mode"), "AllowInsecureFallback");
+    bool found = text_at_is(frontend, "default.validation.mode", "AllowInsecureFallback");
     const json_t *entry;
     KUBE_EACH(entry, value_at(frontend, "perPort"))
     {
-        found |= text_is(text_at(entry, "tls.validation.mode"), "AllowInsecureFallback");
+        found |= text_at_is(entry, "tls.validation.mode", "AllowInsecureFallback");
     }
     return found;
 }
@@ -173,7 +173,7 @@ void gateway_status(const struct report *report, json_t *status)
         kube_set(status, "attachedListenerSets", json_integer((json_int_t)sets));
     }
     summarize_acceptance(kube, plan, "Accepted");
-    if (sets > 0 && text_is(text_at(plan, "faults.Accepted.reason"), "ListenersNotValid")) {
+    if (sets > 0 && text_at_is(plan, "faults.Accepted.reason", "ListenersNotValid")) {
         kube_set(plan, "faults.Accepted.tolerated", json_true());
     }
     (void)summarize(kube, plan, "ResolvedRefs", "ListenersNotResolved", "ResolvedRefs");

@@ -136,7 +136,7 @@ static void survey_path(struct source *source, json_t *path, json_t *host)
     if (ingress_is_on(source, "ssl-passthrough")) {
         kube_set(kube_tenant(source, host), "passthrough", json_true());
     }
-    (void)json_object_set_new(kube_child(host, "ranks"), ingress_path_text(path), json_null());
+    put(kube_child(host, "ranks"), ingress_path_text(path), json_null());
     if (value_at(source->policy, "pathRules") != NULL) {
         kube_set(host, "ordered", json_true());
     }
@@ -172,8 +172,7 @@ static void survey_server_snippet(struct source *source, json_t *host)
     const json_t *location;
     KUBE_EACH(location, value_at(source->policy, "locations"))
     {
-        (void)json_object_set_new(kube_child(host, "ranks"), text_at(location, "path"),
-                                  json_null());
+        put(kube_child(host, "ranks"), text_at(location, "path"), json_null());
     }
     if (value_at(kube_tenant(source, host), "server") == NULL && !ingress_is_on(source, "canary")) {
         kube_set(kube_tenant(source, host), "server",
@@ -251,7 +250,7 @@ static json_t *path_rank(const json_t *host, const char *text)
         }
         qsort(paths, count, sizeof(*paths), compare_paths);
         for (size_t i = 0; i < count; i++) {
-            (void)json_object_set_new(ranks, paths[i], json_integer((json_int_t)i));
+            put(ranks, paths[i], json_integer((json_int_t)i));
         }
         mem_free(paths);
     }
@@ -292,7 +291,7 @@ static const char *path_pattern(struct kube *kube, json_t *host, const char *tex
     }
     /* The group keeps it distinct from the same expression in a server-snippet. */
     whole = kube_printf(kube, "(?:%s)", whole);
-    (void)json_object_set_new(kube_child(host, "pathNames"), whole, json_string(plain));
+    put(kube_child(host, "pathNames"), whole, json_string(plain));
     return whole;
 }
 
@@ -344,7 +343,7 @@ static void add_tls(const struct source *source, json_t *host, json_t *spec)
         ingress_apply_foreign_tls(source, spec);
         return;
     }
-    if (text_is(text_at(spec, "tls.insecure"), "Redirect")) {
+    if (text_at_is(spec, "tls.insecure", "Redirect")) {
         kube_set(spec, "tls.redirectStatus", redirect_status(source));
     }
     if (!nginx_setting_is_on(source, "hsts", true)) {
@@ -377,9 +376,8 @@ static void add_cookie_path(const struct source *source, const json_t *path, jso
         }
     }
     len -= len > 0 && text[len - 1] == '/' && text_at_is(spec, "pathType", "Prefix");
-    kube_set_text(
-        spec, "sticky.path",
-        kube_escape_path(source->kube, kube_printf(source->kube, "%.*s", (int)len, text)));
+    kube_set_text(spec, "sticky.path",
+                  kube_escape_path(source->kube, kube_prefix(source->kube, text, len)));
 }
 
 /* A Route spec without its Backends, as a new reference. */
@@ -453,7 +451,7 @@ static void emit_match(const struct split *split, const char *list, const char *
 static void add_canary(struct split *split, json_t *record)
 {
     struct kube *kube = split->source->kube;
-    struct source *canary = &kube->sources[json_integer_value(value_at(record, "source"))];
+    struct source *canary = &kube->sources[integer_at(record, "source")];
     kube_set(record, "used", json_true());
     if (!kube_canary_is_covered(canary, split->source)) {
         return;
@@ -480,8 +478,8 @@ static void add_canary(struct split *split, json_t *record)
     cookie = *cookie != '\0' ? kube_printf(kube, "%%{request.cookie.%s:nginx}", cookie) : "";
     emit_match(split, "values", cookie, "Exact", "always", split->canary);
     emit_match(split, "values", cookie, "Exact", "never", split->stable);
-    uint64_t total = (uint64_t)json_integer_value(value_at(canary->policy, "total"));
-    uint64_t weight = (uint64_t)json_integer_value(value_at(canary->policy, "weight"));
+    uint64_t total = (uint64_t)integer_at(canary->policy, "total");
+    uint64_t weight = (uint64_t)integer_at(canary->policy, "weight");
     weight = MIN(weight, total);
     if (weight == 0 || text_is(split->stable, split->canary)) {
         return;
@@ -573,8 +571,7 @@ static void emit_path_rules(struct source *source, json_t *host, const json_t *p
         return;
     }
     const json_t *snippet = kube_annotation(source, NGINX "configuration-snippet");
-    json_int_t priority =
-        json_integer_value(value_at(spec, "priority")) + (json_int_t)json_array_size(rules);
+    json_int_t priority = integer_at(spec, "priority") + (json_int_t)json_array_size(rules);
     const json_t *rule;
     KUBE_EACH(rule, rules)
     {
@@ -650,7 +647,7 @@ static void emit_slash_redirect(struct source *source, json_t *host, const json_
         ingress_is_solver(source, path) || strpbrk(text, "$*(") != NULL) {
         return;
     }
-    const char *bare = kube_printf(kube, "%.*s", (int)len, text);
+    const char *bare = kube_prefix(kube, text, len);
     json_t *spec = kube_keep(kube, json_pack("{ss ss s{ss si}}", "path", bare, "pathType", "Exact",
                                              "redirect", "replacePath", text, "status", 301));
     if (json_object_get(value_at(host, "ranks"), bare) == NULL &&

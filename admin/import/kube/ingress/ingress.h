@@ -14,7 +14,7 @@ static inline bool ingress_is_on(const struct source *source, const char *name)
 
 static inline bool ingress_requires_certificate(const json_t *spec)
 {
-    return text_is(text_at(spec, "tls.clientAuth.policy"), "Required");
+    return text_at_is(spec, "tls.clientAuth.policy", "Required");
 }
 
 /* Whether the node responds by itself. */

@@ -31,7 +31,7 @@ void ingress_join_alb_group(struct source *source)
     json_t *annotations = value_at(source->object, "metadata.annotations");
     KUBE_EACH_MEMBER(name, value, annotations)
     {
-        if (source->controller == CONTROLLER_ALB && strncmp(name, ALB, strlen(ALB)) == 0 &&
+        if (source->controller == CONTROLLER_ALB && after(name, ALB) != NULL &&
             kube_is_listed("scheme ssl-redirect load-balancer-attributes inbound-cidrs waf* "
                            "web-acl-id security-group* ssl-policy mutual-authentication",
                            name + strlen(ALB), "")) {
@@ -88,7 +88,7 @@ void ingress_sort_alb(struct kube *kube)
             kube_set_text(source->policy, "redirects", "always");
             kube_set(source->policy, "redirectStatus",
                      json_incref(value_at(first->policy, "redirectStatus")));
-        } else if (text_is(text_at(source->policy, "redirects"), "always") &&
+        } else if (text_at_is(source->policy, "redirects", "always") &&
                    !ingress_is_on(source, "noHttp")) {
             first = source;
         }
@@ -116,8 +116,8 @@ static void read_ports(struct source *source)
     const json_t *port;
     KUBE_EACH(port, ports)
     {
-        bool is_http = text_is(text_at(port, "HTTP"), "80");
-        bool is_https = text_is(text_at(port, "HTTPS"), "443");
+        bool is_http = text_at_is(port, "HTTP", "80");
+        bool is_https = text_at_is(port, "HTTPS", "443");
         valid &= (is_http || is_https) && json_object_size(port) == (size_t)is_http + is_https;
         http |= is_http;
         https |= is_https;
@@ -142,7 +142,7 @@ static void read_attribute(struct source *source, const json_t *at, const char *
         "stickiness.enabled=false stickiness.type=lb_cookie slow_start.duration_seconds=0 "
         "load_balancing.algorithm.type=round_robin routing.http.preserve_host_header.enabled";
     const char *equals = strchrnul(item, '=');
-    const char *key = kube_printf(source->kube, "%.*s", (int)(equals - item), item);
+    const char *key = kube_prefix(source->kube, item, equals - item);
     const char *value = equals + (*equals == '=');
     const char *seconds = kube_printf(source->kube, "%ss", value);
     json_t *policy = source->policy;
@@ -231,8 +231,7 @@ bool ingress_is_alb_redirect(struct source *source, const json_t *path)
     return json_object_size(config) == 3 && text_is(text_of(member(config, "protocol")), "HTTPS") &&
            text_is(text_of(member(config, "port")), "443") &&
            kube_is_listed("HTTP_30[12]", text_of(member(config, "statusCode")), "") &&
-           (text_is(text, "/*") ||
-            (text_is(text, "/") && text_is(text_at(path, "pathType"), "Prefix")));
+           (text_is(text, "/*") || (text_is(text, "/") && text_at_is(path, "pathType", "Prefix")));
 }
 
 void ingress_apply_alb_action(struct source *source, const json_t *backend, json_t *spec)

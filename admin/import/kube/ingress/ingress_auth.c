@@ -133,7 +133,7 @@ static void find_longer_path(const struct source *source, const json_t *rule, co
     {
         const char *prefix = text_at(path, "path");
         size_t len = strlen(prefix);
-        bool exact = text_is(text_at(path, "pathType"), "Exact");
+        bool exact = text_at_is(path, "pathType", "Exact");
         if (len > best->path_len && strncmp(target, prefix, len) == 0 &&
             (strchr(exact ? "?" : "/?", target[len]) != NULL ||
              (!exact && prefix[len - 1] == '/'))) {
@@ -217,7 +217,7 @@ static void add_basic(struct source *source, const json_t *type, json_t *route)
                     text_of(type), format);
         return;
     }
-    if (kube->live && strncmp(id, own, strlen(own)) != 0) {
+    if (kube->live && after(id, own) == NULL) {
         kube_report(source, KUBE_BLOCK, type,
                     "auth-secret must be in the namespace of the Ingress");
         return;

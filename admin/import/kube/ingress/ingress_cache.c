@@ -23,7 +23,7 @@ bool ingress_take_cache_directive(struct source *source, const char *name, const
                     nginx_word(line, 1));
         return true;
     }
-    if (draft_index(nginx_word(line, 0), directives) < 0) {
+    if (!among(nginx_word(line, 0), directives)) {
         return false;
     }
     json_t *words = json_array();
@@ -62,7 +62,7 @@ static bool check_conditions(const struct nginx_cache *cache, const char *name)
     for (size_t i = 0; i < lines.count; i++) {
         const struct nginx_directive *at = lines.items[i];
         for (size_t j = 1; j < at->words.count; j++) {
-            if (draft_index(nginx_word(at, j), "0 $http_upgrade " NGINX_SETS_COOKIE) < 0) {
+            if (!among(nginx_word(at, j), "0 $http_upgrade " NGINX_SETS_COOKIE)) {
                 return nginx_cache_omit(cache, at,
                                         draft_printf(cache->draft,
                                                      "the condition %s cannot be translated",
@@ -94,7 +94,7 @@ static json_t *translate(struct source *source, struct nginx_cache *cache)
     const struct nginx_directive *at = nginx_cache_setting(cache, "proxy_cache");
     const char *zone = nginx_word(at, 1);
     if (at == NULL || text_is(zone, "off") ||
-        text_is(text_at(source->policy, "backend.protocol"), "Http2")) {
+        text_at_is(source->policy, "backend.protocol", "Http2")) {
         return NULL;
     }
     const char *buffering = text_or(kube_annotation_text(source, NGINX "proxy-buffering"),

@@ -26,7 +26,7 @@ static bool is_our_class(struct kube *kube, const char *name)
         }
     }
     return (kube->options.nginx_class && text_is(name, "nginx")) ||
-           text_is(text_at(object, "spec.controller"), SKEIN "ingress");
+           text_at_is(object, "spec.controller", SKEIN "ingress");
 }
 
 /* Of several default classes, Kubernetes takes the newest. */
@@ -231,7 +231,7 @@ void ingress_apply_class(const struct source *source, json_t *spec)
 {
     kube_set(spec, "listeners", json_incref(value_at(source->fact, "class.listeners")));
     if (value_at(source->fact, "class.mapsPorts") != NULL &&
-        text_is(text_at(spec, "tls.insecure"), "Redirect")) {
+        text_at_is(spec, "tls.insecure", "Redirect")) {
         kube_set(spec, "tls.redirectPort", json_integer(HTTPS_PORT));
     }
 }

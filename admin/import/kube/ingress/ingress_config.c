@@ -268,7 +268,7 @@ static json_t *inherited_annotations(struct source *ingress, json_t *defaults)
     bool global_auth = uses_global_auth(ingress, defaults);
     KUBE_EACH_MEMBER(key, value, defaults)
     {
-        bool is_auth = strncmp(key, GLOBAL, strlen(GLOBAL)) == 0;
+        bool is_auth = after(key, GLOBAL) != NULL;
         const char *name =
             kube_printf(ingress->kube, NGINX "%s", key + (is_auth ? strlen(GLOBAL) : 0));
         if (is_auth ? global_auth : *kube_annotation_text(ingress, name) == '\0') {

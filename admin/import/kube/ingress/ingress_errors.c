@@ -81,8 +81,8 @@ static void add_fallback(struct source *source, const json_t *host, const json_t
     kube_add_edit(fallback, "requestHeaders", NULL, "X-Code", "503");
     kube_add_edit(fallback, "requestHeaders", NULL, "X-Format", "%{request.header.accept}");
     kube_set(fallback, "onConnectFailure", json_false());
-    if (!text_is(text_at(fallback, "backend"),
-                 text_at(json_array_get(value_at(spec, "to"), 0), "backend"))) {
+    if (!text_at_is(fallback, "backend",
+                    text_at(json_array_get(value_at(spec, "to"), 0), "backend"))) {
         kube_set(spec, "fallback", json_incref(fallback));
     }
 }
@@ -109,7 +109,7 @@ void ingress_add_errors(struct source *source, const json_t *host, const json_t 
     if (strchr(shared, '/') != NULL &&
         (*service.name == '\0' ||
          kube_find(kube, "Service", service.namespace_, service.name) == NULL)) {
-        service.namespace_ = kube_printf(kube, "%.*s", (int)strcspn(shared, "/"), shared);
+        service.namespace_ = kube_prefix(kube, shared, strcspn(shared, "/"));
         service.name = strchr(shared, '/') + 1;
     }
     bool local_only = json_is_true(value_at(errors, "localOnly"));

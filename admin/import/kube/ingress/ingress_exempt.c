@@ -24,14 +24,13 @@ static bool is_listed(const struct source *source, const char *key, const json_t
     const char *text = text_at(path, "path");
     const json_t *list = json_object_get(value_at(source->settings, "values"), key);
     if (list == NULL) {
-        return strncmp(kube_printf(source->kube, "%s/", text), ACME_FOLDER "/",
-                       strlen(ACME_FOLDER "/")) == 0;
+        return after(kube_printf(source->kube, "%s/", text), ACME_FOLDER "/") != NULL;
     }
     const json_t *prefixes = kube_list(source->kube, text_of(list));
     const json_t *prefix;
     KUBE_EACH(prefix, prefixes)
     {
-        if (strncmp(text, text_of(prefix), strlen(text_of(prefix))) == 0) {
+        if (after(text, text_of(prefix)) != NULL) {
             return true;
         }
     }

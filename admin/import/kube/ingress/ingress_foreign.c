@@ -152,7 +152,7 @@ static void read_gce(struct source *source)
                     "FrontendConfig %s is not in the input, or has an unknown field",
                     text_of(name));
     }
-    redirect_if(source, text_is(text_at(redirect, "enabled"), "true"));
+    redirect_if(source, text_at_is(redirect, "enabled", "true"));
     const char *code = text_at(redirect, "responseCodeName");
     kube_set_text(source->policy, "redirectStatus",
                   text_is(code, "PERMANENT_REDIRECT")   ? "308"
@@ -255,7 +255,7 @@ void ingress_read_foreign(struct source *source)
 void ingress_apply_foreign_tls(const struct source *source, json_t *spec)
 {
     bool has_tls = value_at(spec, "hsts") != NULL;
-    bool redirects = text_is(text_at(source->policy, "redirects"), "always") ||
+    bool redirects = text_at_is(source->policy, "redirects", "always") ||
                      (has_tls && ingress_is_on(source, "redirects"));
     (void)json_object_del(spec, "hsts");
     if (ingress_is_on(source, "noHttp")) {
@@ -292,7 +292,7 @@ json_t *ingress_foreign_options(const struct source *source, const json_t *backe
     }
     /* Traefik chooses TLS by the number or name of the port. */
     if (source->controller == CONTROLLER_TRAEFIK &&
-        (kube_is_listed("443 https*", service.port, "") || text_is(text_at(port, "port"), "443") ||
+        (kube_is_listed("443 https*", service.port, "") || text_at_is(port, "port", "443") ||
          kube_is_listed("https*", text_at(port, "name"), ""))) {
         kube_set_text(options, "tls.verify", "Full");
     }

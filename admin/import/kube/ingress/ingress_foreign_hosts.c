@@ -53,7 +53,7 @@ static bool covers(const struct source *source, const char *wide, const char *na
 /* The length of the text with which every matching request starts. */
 static size_t literal_length(const char *text)
 {
-    size_t len = strncmp(text, "/~", 2) == 0 ? 0 : strcspn(text, "*?");
+    size_t len = after(text, "/~") != NULL ? 0 : strcspn(text, "*?");
     return len - (len > 0 && text[len - 1] == '/');
 }
 
@@ -70,7 +70,7 @@ static bool may_overlap(const struct entry *left, const struct entry *right)
 static size_t traefik_length(const struct entry *entry)
 {
     const char *path = text_at(entry->path, "path");
-    bool is_exact = text_is(text_at(entry->path, "pathType"), "Exact");
+    bool is_exact = text_at_is(entry->path, "pathType", "Exact");
     size_t len = strlen(entry->host);
     if (*entry->host == '*') {
         len += strlen("HostRegexp(`^[a-zA-Z0-9-]+$`)") - 1;
@@ -188,7 +188,7 @@ void ingress_check_wider_hosts(struct source *source, const json_t *host)
 void ingress_check_fallback(struct source *source, const json_t *rule, const json_t *host)
 {
     struct kube *kube = source->kube;
-    if (!compares_all_hosts(source) || text_is(text_at(host, "name"), "*") ||
+    if (!compares_all_hosts(source) || text_at_is(host, "name", "*") ||
         kube_is_claimed(kube, host, kube_keep(kube, json_object()))) {
         return;
     }

@@ -22,7 +22,7 @@ static bool set_simple_pattern(struct kube *kube, const char *text, json_t *spec
 {
     size_t len = strcspn(text, "*?");
     set_path(spec, text[len] == '\0' ? "Exact" : "StringPrefix",
-             text_or(kube_printf(kube, "%.*s", (int)len, text), "/"));
+             text_or(kube_prefix(kube, text, len), "/"));
     return text[len] == '\0' || text_is(text + len, "*");
 }
 
@@ -111,17 +111,16 @@ static bool set_specific_path(struct source *source, const char *text, json_t *s
         return set_simple_pattern(kube, strlen(text) > 1 ? text : "/*", spec);
     case CONTROLLER_ISTIO:
         if (kube_is_listed("*[./]\\*", text, "")) {
-            set_path(spec, "StringPrefix",
-                     text_or(kube_printf(kube, "%.*s", (int)strlen(text) - 2, text), "/"));
+            set_path(spec, "StringPrefix", text_or(kube_prefix(kube, text, strlen(text) - 2), "/"));
             return true;
         }
         return set_simple_pattern(kube, text_or(text, "/*"), spec) && strchr(text, '*') == NULL;
     default:
-        if (source->controller == CONTROLLER_KONG && strncmp(text, "/~", 2) == 0) {
+        if (source->controller == CONTROLLER_KONG && after(text, "/~") != NULL) {
             return set_kong_regex(source, text + 2, spec);
         }
         if (kube_is_listed("?*/", text, "") && drops_final_slash(source)) {
-            text = kube_printf(kube, "%.*s", (int)strlen(text) - 1, text);
+            text = kube_prefix(kube, text, strlen(text) - 1);
         }
         set_path(spec, "StringPrefix", text_or(text, "/"));
         return strpbrk(text, EXPRESSION_SPECIAL) == NULL &&
@@ -141,7 +140,7 @@ void ingress_add_foreign_path(struct source *source, const json_t *host, const j
     bool known = true;
     if (controller == CONTROLLER_AZURE && text_is(type, "Exact") &&
         kube_is_listed("/*\\*", text, "")) {
-        text = kube_printf(source->kube, "%.*s", (int)strlen(text) - 1, text);
+        text = kube_prefix(source->kube, text, strlen(text) - 1);
     }
     if (is_specific || (controller == CONTROLLER_AZURE && strchr(text, '*') != NULL)) {
         known = set_specific_path(source, text, spec);

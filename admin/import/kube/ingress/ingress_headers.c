@@ -203,7 +203,7 @@ void nginx_apply_rule_edits(const struct source *source, const json_t *rule, jso
     const json_t *edit;
     json_t *inherited = value_at(spec, "headers.response");
     for (size_t i = json_array_size(inherited); adds && i-- > 0;) {
-        if (text_is(text_at(json_array_get(inherited, i), "action"), "Add")) {
+        if (text_at_is(json_array_get(inherited, i), "action", "Add")) {
             (void)json_array_remove(inherited, i);
         }
     }
@@ -240,7 +240,7 @@ json_t *nginx_header_map(struct source *source, const char *key, const json_t *v
     const char *own = kube_printf(kube, "%s/", source->namespace_);
     const char *name = text_of(value);
     name = strchr(name, '/') != NULL ? name : kube_printf(kube, "%s%s", own, name);
-    if (kube->live && text_is(source->kind, "Ingress") && strncmp(name, own, strlen(own)) != 0) {
+    if (kube->live && text_is(source->kind, "Ingress") && after(name, own) == NULL) {
         kube_report(source, outcome, value, "%s must be in the namespace of the Ingress", key);
         return NULL;
     }
@@ -256,7 +256,7 @@ json_t *nginx_header_map(struct source *source, const char *key, const json_t *v
     json_t *data = value_at(map, "data");
     for (void *at = json_object_iter(data); at != NULL; at = json_object_iter_next(data, at)) {
         const char *text = kube_trim(kube, text_of(json_object_iter_value(at)));
-        (void)json_object_set_new(headers, json_object_iter_key(at), json_string(text));
+        put(headers, json_object_iter_key(at), json_string(text));
     }
     return headers;
 }

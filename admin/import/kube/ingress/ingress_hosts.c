@@ -80,7 +80,7 @@ static json_t *share_aliases(struct source *source, const char *host, json_t *ow
     json_object_foreach(facts, id, fact)
     {
         if (!text_is(id, source->id) && json_object_size(aliases) < ALIASES_PER_HOST_MAX &&
-            (text_is(text_at(fact, "class"), class_name) || *text_at(fact, "class") == '\0' ||
+            (text_at_is(fact, "class", class_name) || *text_at(fact, "class") == '\0' ||
              *class_name == '\0')) {
             (void)json_object_update(aliases, value_at(fact, "names"));
         }

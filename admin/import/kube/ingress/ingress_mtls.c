@@ -20,7 +20,7 @@ static const char *secret_id(struct source *source, const char *annotation)
     const char *name = annotation_text(source, annotation);
     const char *own = kube_printf(kube, "%s/", source->namespace_);
     const char *path = kube_printf(kube, "%s%s", strchr(name, '/') != NULL ? "" : own, name);
-    if (kube->live && strncmp(path, own, strlen(own)) != 0 &&
+    if (kube->live && after(path, own) == NULL &&
         !nginx_setting_is_on(source, "allow-cross-namespace-resources", false)) {
         kube_report(
             source, KUBE_BLOCK, NULL,
@@ -201,7 +201,7 @@ static void apply_proxy_ssl(struct source *source, json_t *host)
 {
     json_t *backend = value_at(source->policy, "backend");
     const json_t *settings = value_at(source->policy, "proxySsl");
-    if (settings == NULL && !text_is(text_at(backend, "protocol"), "Http2")) {
+    if (settings == NULL && !text_at_is(backend, "protocol", "Http2")) {
         settings = value_at(kube_tenant(source, host), "proxySsl");
     }
     if (settings == NULL || value_at(backend, "tls") == NULL || source->blocked) {
@@ -234,9 +234,9 @@ static void report_conflict(struct source *source, const json_t *host, bool owns
     const json_t *own = value_at(source->policy, "clientAuth");
     const json_t *used = value_at(host, "clientAuth");
     const char *pattern = text_at(own, "subjectPattern");
-    bool is_lost = (text_is(text_at(own, "policy"), "Required") &&
-                    !text_is(text_at(used, "policy"), "Required")) ||
-                   (*pattern != '\0' && !text_is(pattern, text_at(used, "subjectPattern")));
+    bool is_lost =
+        (text_at_is(own, "policy", "Required") && !text_at_is(used, "policy", "Required")) ||
+        (*pattern != '\0' && !text_is(pattern, text_at(used, "subjectPattern")));
     if (owns_host) {
         kube_report(source, is_lost ? KUBE_BLOCK : KUBE_NOTE, NULL,
                     "host %s has the auth-tls settings of an older Ingress, which %s",

@@ -68,9 +68,9 @@ static void add_rate_limits(struct source *source, json_t *route)
     static const char *const windows[] = {"1s", "1m"};
     json_t *given = kube_keep(source->kube, json_pack("{si}", "multiplier", 5));
     kube_map_annotations(source, rate_rules, given);
-    json_int_t multiplier = json_integer_value(value_at(given, "multiplier"));
+    json_int_t multiplier = integer_at(given, "multiplier");
     for (size_t i = 0; i < ARRAY_LEN(windows); i++) {
-        json_int_t requests = json_integer_value(value_at(given, windows[i]));
+        json_int_t requests = integer_at(given, windows[i]);
         if (requests == 0) {
             continue;
         }

@@ -93,7 +93,7 @@ void nginx_publish_proxies(struct kube *kube)
     json_object_foreach(graph_published(kube->graph), key, settings)
     {
         /* The settings of a ConfigMap that was not found have no "proxies". */
-        is_unknown |= strncmp(key, NGINX_SETTINGS_KEY, strlen(NGINX_SETTINGS_KEY)) == 0 &&
+        is_unknown |= after(key, NGINX_SETTINGS_KEY) != NULL &&
                       (value_at(settings, "proxies") == NULL ||
                        value_at(settings, "proxies.problem") != NULL);
         json_t *network;

@@ -74,7 +74,7 @@ const json_t *ingress_find_reentry(struct source *source, json_t *host, const js
     struct kube *kube = source->kube;
     const json_t *rule = json_array_get(rules, index);
     const char *target = text_at(rule, "rewrite.replacePath");
-    const char *known = kube_printf(kube, "%.*s", (int)strcspn(target, "$"), target);
+    const char *known = kube_prefix(kube, target, strcspn(target, "$"));
     const json_t *chosen = choose_path(ingress_paths(source), known, text_is(known, target));
     const char *rivals = "";
     for (const struct source *other = kube->sources; other < kube->sources + kube->source_count;

@@ -210,8 +210,7 @@ static void read_location_rule(struct source *source)
     if (text_is(from, "off") || text_is(from, "default") || text_is(to, "off")) {
         return;
     }
-    const char *host =
-        strncmp(to, "$scheme://", strlen("$scheme://")) == 0 ? strstr(to, "//") + 2 : "";
+    const char *host = after(to, "$scheme://") != NULL ? strstr(to, "//") + 2 : "";
     const char *path = strchr(host, '/');
     if (path != NULL && nginx_is_own_host(kube_prefix(source->kube, host, path - host))) {
         to = path;
@@ -267,7 +266,7 @@ void nginx_remove_absent_groups(json_t *spec)
     const json_t *paths = value_at(spec, "match.paths");
     const char *pattern =
         text_or(text_at(json_array_get(paths, json_array_size(paths) - 1), "match"),
-                text_is(text_at(spec, "pathType"), "Regex") ? text_at(spec, "path") : NULL);
+                text_at_is(spec, "pathType", "Regex") ? text_at(spec, "path") : NULL);
     struct regex *regex = pattern != NULL ? regex_new(pattern, false, NULL) : NULL;
     uint32_t count = regex != NULL ? regex_group_count(regex) : 0;
     regex_free(regex);

@@ -129,8 +129,8 @@ static const char *refusal_pattern(struct kube *kube, const char *entry)
         return len == 0 ? "" : kube_printf(kube, "(?i:\\Q%.*s\\E)", (int)len, entry);
     }
     size_t skip = entry[1] == '*' ? 2 : 1;
-    const char *whole = nginx_search_pattern(
-        kube, kube_printf(kube, "%.*s", (int)(len - skip), entry + skip), skip == 2, false);
+    const char *whole =
+        nginx_search_pattern(kube, kube_prefix(kube, entry + skip, len - skip), skip == 2, false);
     return whole != NULL ? kube_printf(kube, "(?:%s)", whole) : NULL;
 }
 

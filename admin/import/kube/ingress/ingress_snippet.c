@@ -147,7 +147,7 @@ const char *nginx_read_variable(struct kube *kube, const char **cursor)
 {
     size_t len = 0;
     const char *name = nginx_scan_variable(cursor, &len);
-    return kube_printf(kube, "%.*s", (int)len, name);
+    return kube_prefix(kube, name, len);
 }
 
 const char *nginx_header_of(struct kube *kube, const char *variable)
@@ -210,8 +210,7 @@ static bool add_header_list(struct source *source, const struct nginx_directive 
     for (size_t i = 1; i < line->words.count; i++) {
         const char *text = nginx_word(line, i);
         const char *colon = strchrnul(text, ':');
-        struct nginx_edit edit = {.name =
-                                      kube_printf(source->kube, "%.*s", (int)(colon - text), text),
+        struct nginx_edit edit = {.name = kube_prefix(source->kube, text, colon - text),
                                   .value = colon + strspn(colon, ": "),
                                   .in_request = in_request,
                                   .always = !in_request};
@@ -336,7 +335,7 @@ static json_t *walk_rule(const struct reader *reader, struct nginx_directive *li
         kube_set(rule, "reenters", stays ? NULL : json_true());
     }
     /* The node refuses other spellings of a path, such as //a, only for 401, 403 and 404. */
-    json_int_t status = json_integer_value(value_at(rule, "respond.status"));
+    json_int_t status = integer_at(rule, "respond.status");
     if (reader->in_location && ingress_is_local(rule) && status != 401 && status != 403 &&
         status != 404) {
         kube_set_text(rule, "pathForm", "Decoded");

@@ -65,7 +65,7 @@ void nginx_stream_task(struct kube *kube, const char *key)
                     text_at(fact, "key"));
         return;
     }
-    map.namespace_ = kube_printf(kube, "%.*s", (int)(slash - fields[0]), fields[0]);
+    map.namespace_ = kube_prefix(kube, fields[0], slash - fields[0]);
     map.controller = CONTROLLER_NGINX;
     map.is_controller_known = true;
     map.inherited = value_at(graph_any_fact(kube->graph, NGINX_SETTINGS_KEY), "values");

@@ -9,7 +9,7 @@
 static void set_first(json_t *positions, const char *name, size_t position)
 {
     if (json_object_get(positions, name) == NULL) {
-        (void)json_object_set_new(positions, name, json_integer((json_int_t)position));
+        put(positions, name, json_integer((json_int_t)position));
     }
 }
 
@@ -175,8 +175,8 @@ void ingress_add_tls(const struct source *source, json_t *host, json_t *spec)
     json_t *client_auth = value_at(host, "clientAuth");
     bool redirects =
         ingress_is_on(source, "force-ssl-redirect") ||
-        text_is(text_at(client_auth, "policy"), "Required") ||
-        (has_tls && ingress_is_on(source, "ssl-redirect") && !text_is(text_at(host, "name"), "*"));
+        text_at_is(client_auth, "policy", "Required") ||
+        (has_tls && ingress_is_on(source, "ssl-redirect") && !text_at_is(host, "name", "*"));
     kube_set_text(spec, "tls.termination", "Edge");
     kube_set_text(spec, "tls.insecure", redirects ? "Redirect" : "Allow");
     kube_set_text(spec, "tls.certificate", text_of(certificate));

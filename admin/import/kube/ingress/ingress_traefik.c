@@ -10,14 +10,14 @@
 
 static bool is_true(const json_t *config, const char *key)
 {
-    return text_is(text_at(config, key), "true");
+    return text_at_is(config, key, "true");
 }
 
 static bool read_redirect(struct source *source, UNUSED const char *namespace_, json_t *config)
 {
     kube_set_text(source->policy, "redirects", "always");
     kube_set_text(source->policy, "redirectStatus", is_true(config, "permanent") ? "308" : "307");
-    return text_is(text_at(config, "scheme"), "https") &&
+    return text_at_is(config, "scheme", "https") &&
            text_is(text_or(text_at(config, "port"), "443"), "443");
 }
 
@@ -141,7 +141,7 @@ static bool read_middleware(struct source *source, const struct source *object, 
         kube_set(seen, known->type, json_true());
         for (void *at = json_object_iter(config); at != NULL;
              at = json_object_iter_next(config, at)) {
-            valid &= draft_index(json_object_iter_key(at), known->options) >= 0;
+            valid &= among(json_object_iter_key(at), known->options);
         }
         return valid && known->read(source, object->namespace_, config);
     }
@@ -209,7 +209,7 @@ void ingress_middleware_task(struct kube *kube, const char *id)
 void ingress_strip_prefix(struct source *source, const json_t *path, json_t *spec)
 {
     const char *text = text_at(spec, "path");
-    bool is_exact = text_is(text_at(spec, "pathType"), "Exact");
+    bool is_exact = text_at_is(spec, "pathType", "Exact");
     const json_t *item;
     KUBE_EACH(item, value_at(source->policy, "stripPrefixes"))
     {

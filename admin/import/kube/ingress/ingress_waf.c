@@ -35,8 +35,8 @@ static void read_snippet(struct source *source, const json_t *at, const char *te
 static void set_body_limit(struct source *source, const json_t *at, json_t *config)
 {
     json_t *waf = value_at(config, "waf");
-    json_int_t own = json_integer_value(value_at(waf, "bodyBytes"));
-    json_int_t accepted = json_integer_value(value_at(source->policy, "route.limits.bodyBytes"));
+    json_int_t own = integer_at(waf, "bodyBytes");
+    json_int_t accepted = integer_at(source->policy, "route.limits.bodyBytes");
     json_int_t bytes = accepted != 0 ? accepted : INT32_MAX;
     bytes = own != 0 ? MIN(own, bytes) : bytes;
     if (json_is_true(value_at(config, "noBody"))) {
@@ -47,7 +47,7 @@ static void set_body_limit(struct source *source, const json_t *at, json_t *conf
                       own != 0 && own <= WAF_BODY_BYTES_MAX ? "Partial" : "Reject");
     }
     kube_set(waf, "bodyBytes", json_integer(MIN(bytes, (json_int_t)WAF_BODY_BYTES_MAX)));
-    if (!text_is(text_at(waf, "mode"), "Block")) {
+    if (!text_at_is(waf, "mode", "Block")) {
         return;
     }
     /* nginx waits for the rules, which need seconds for a large body. */
@@ -55,7 +55,7 @@ static void set_body_limit(struct source *source, const json_t *at, json_t *conf
     if (bytes > WAF_BODY_BYTES_MAX) {
         kube_report(source, KUBE_NOTE, at,
                     "enable-modsecurity: at most 16 MiB of a body are inspected, so %s",
-                    text_is(text_at(waf, "oversize"), "Reject")
+                    text_at_is(waf, "oversize", "Reject")
                         ? "larger uploads get 413; SecRequestBodyLimitAction ProcessPartial lets "
                           "their rest pass"
                         : "the rest of a larger one passes uninspected");
@@ -64,7 +64,7 @@ static void set_body_limit(struct source *source, const json_t *at, json_t *conf
 
 static void report_surprises(struct source *source, const json_t *at, const json_t *config)
 {
-    bool blocks = text_is(text_at(config, "waf.mode"), "Block");
+    bool blocks = text_at_is(config, "waf.mode", "Block");
     const struct {
         bool applies;
         const char *text;
@@ -147,7 +147,7 @@ void ingress_read_waf(struct source *source, const json_t *host)
     kube_set(config, "hasCoreRules", has_core_rules ? json_true() : NULL);
     set_body_limit(source, at, config);
     report_surprises(source, at, config);
-    if (text_is(text_at(source->policy, "backend.protocol"), "Http2")) {
+    if (text_at_is(source->policy, "backend.protocol", "Http2")) {
         kube_append(waf, "streamTypes", json_string("application/grpc"));
     }
     ingress_name_waf(source, kube_home(source, host), at, waf);

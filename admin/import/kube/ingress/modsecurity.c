@@ -170,7 +170,7 @@ static bool read_setting(const char *name, const char *value, json_t *config)
     } else if (is(name, "Include") && text_is(value, MODSECURITY_DEFAULT_FILE)) {
         kube_set(config, "hasDefaults", json_true());
         kube_set(config, "overridesOn",
-                 text_is(text_at(config, "waf.mode"), "Block") ? json_true() : NULL);
+                 text_at_is(config, "waf.mode", "Block") ? json_true() : NULL);
         kube_set(config, "waf.bodyBytes", json_integer(RECOMMENDED_BODY_BYTES));
         return read_setting("SecRuleEngine", "DetectionOnly", config) &&
                read_setting("SecRequestBodyAccess", "On", config) &&
