@@ -24,7 +24,6 @@ json_t *kube_networks(const char *text, bool skips_invalid)
 {
     json_t *words = kube_split(text, ", \t\r\n");
     json_t *networks = json_array();
-    json_t *word;
     KUBE_EACH(word, words)
     {
         struct cidr network;
@@ -207,7 +206,6 @@ json_t *kube_adapt_route(struct source *source, const json_t *original)
 {
     json_t *spec = kube_keep(source->kube, json_deep_copy(original));
     adapt_headers(source, spec, spec);
-    json_t *target;
     KUBE_EACH(target, value_at(spec, "to"))
     {
         adapt_headers(source, target, spec);

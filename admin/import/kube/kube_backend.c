@@ -28,7 +28,6 @@ const char *kube_port_protocol(const struct service_ref *ref)
 static const json_t *find_port(const json_t *ports, const char *protocol, const char *wanted,
                                bool is_pod_port)
 {
-    const json_t *port;
     KUBE_EACH(port, ports)
     {
         if (text_is(text_or(text_at(port, "protocol"), "TCP"), protocol) &&
@@ -94,15 +93,15 @@ static void add_slices(struct kube *kube, const struct service_ref *ref, const c
 {
     json_t *slices =
         graph_facts(kube->graph, kube_printf(kube, "slices %s/%s", ref->namespace_, ref->name));
-    for (void *at = json_object_iter(slices); at != NULL; at = json_object_iter_next(slices, at)) {
-        const json_t *slice = kube_object(kube, json_object_iter_key(at));
+    KUBE_EACH_MEMBER(id, fact, slices)
+    {
+        const json_t *slice = kube_object(kube, id);
         const json_t *port =
             find_port(value_at(slice, "ports"), kube_port_protocol(ref), wanted, false);
         if (port == NULL ||
             (*ref->port != '\0' && *wanted == '\0' && *text_at(port, "name") != '\0')) {
             continue;
         }
-        const json_t *endpoint;
         KUBE_EACH(endpoint, value_at(slice, "endpoints"))
         {
             add_pod(kube, pods, text_of(json_array_get(value_at(endpoint, "addresses"), 0)),
@@ -115,13 +114,11 @@ static void add_slices(struct kube *kube, const struct service_ref *ref, const c
 static void add_endpoints(const struct kube *kube, json_t *pods, json_t *spec)
 {
     json_int_t active = POD_TERMINATING;
-    const char *address;
-    json_t *value;
-    json_object_foreach(pods, address, value)
+    KUBE_EACH_MEMBER(address, value, pods)
     {
         active = MAX(active, json_integer_value(json_array_get(value, 0)));
     }
-    json_object_foreach(pods, address, value)
+    KUBE_EACH_MEMBER(address, value, pods)
     {
         json_int_t state = json_integer_value(json_array_get(value, 0));
         const char *zone = text_of(json_array_get(value, 1));
@@ -321,7 +318,6 @@ static void add_endpoint_policies(struct kube *kube, const struct service_ref *s
     bool is_external = value_at(kube_find(kube, "Service", service->namespace_, service->name),
                                 "spec.externalName") != NULL;
     size_t active = 0;
-    const json_t *endpoint;
     KUBE_EACH(endpoint, value_at(spec, "endpoints"))
     {
         struct addr addr;
@@ -355,8 +351,9 @@ void kube_backend_task(struct kube *kube, const char *key)
     resolve(kube, &service, text_at(request, "externalPort"), spec);
     add_endpoint_policies(kube, &service, spec);
     json_t *guests = kube_merged_facts(kube, kube_printf(kube, "guests %s", key));
-    for (void *at = json_object_iter(guests); at != NULL; at = json_object_iter_next(guests, at)) {
-        kube_append(spec, "allowNamespaces", json_string(json_object_iter_key(at)));
+    KUBE_EACH_MEMBER(namespace_, guest, guests)
+    {
+        kube_append(spec, "allowNamespaces", json_string(namespace_));
     }
     json_t *document =
         kube_document(kube, "Backend", service.namespace_, strchr(key, '/') + 1, spec);

@@ -194,7 +194,6 @@ const char *kube_choose_certificate(struct source *source, const char *namespace
 {
     struct kube *kube = source->kube;
     json_t *covering = kube_keep(kube, json_array());
-    json_t *holder;
     KUBE_EACH(holder, holders)
     {
         const json_t *names = kube_secret_names(kube, kube_object(kube, text_of(holder)));

@@ -81,7 +81,6 @@ void kube_settings_object_task(struct kube *kube, const char *id)
     } else if (value_at(result, "refusal") != NULL) {
         kube_report(&source, KUBE_BLOCK, NULL, "%s", text_at(result, "refusal"));
     } else {
-        const json_t *warning;
         KUBE_EACH(warning, value_at(result, "warnings"))
         {
             kube_report_as(&source, "Warning", KUBE_NOTE, NULL, "%s", text_of(warning));

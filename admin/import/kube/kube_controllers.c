@@ -171,8 +171,6 @@ static enum kube_controller find_controller(const char *text, bool is_class)
 /* Whether a path ends with a slash and an asterisk, which GKE's default class takes as a prefix. */
 static bool has_wildcard_path(const json_t *ingress)
 {
-    const json_t *rule;
-    const json_t *path;
     KUBE_EACH(rule, value_at(ingress, "spec.rules"))
     {
         KUBE_EACH(path, value_at(rule, "http.paths"))
@@ -189,10 +187,8 @@ static bool has_wildcard_path(const json_t *ingress)
 static enum kube_controller infer_controller(const json_t *ingress)
 {
     enum kube_controller found = CONTROLLER_UNKNOWN;
-    json_t *annotations = value_at(ingress, "metadata.annotations");
-    for (void *at = json_object_iter(annotations); at != NULL;
-         at = json_object_iter_next(annotations, at)) {
-        const char *name = json_object_iter_key(at);
+    KUBE_EACH_MEMBER(name, value, value_at(ingress, "metadata.annotations"))
+    {
         enum kube_controller owner = kube_is_listed("kubernetes.io/ingress.*-ip-name", name, "")
                                          ? CONTROLLER_GCE
                                          : find_controller(name, false);

@@ -157,7 +157,6 @@ static bool drop_invalid_tenants(struct kube *kube, const json_t *host, json_t *
                  own_wildcards)) {
             continue;
         }
-        const json_t *id;
         KUBE_EACH(id, sources)
         {
             (void)json_object_set(dropped, kube_printf(kube, "status %s", text_of(id)),
@@ -258,7 +257,6 @@ void kube_host_task(struct kube *kube, const char *key)
             keep_from_strangers(kube, host, table);
         }
     }
-    const json_t *route;
     KUBE_EACH(route, value_at(host, "invalid") != NULL ? kube->documents : NULL)
     {
         put(value_at(route, "metadata.annotations"), KUBE_NO_CLAIM_ANNOTATION, json_string("true"));

@@ -90,8 +90,10 @@ struct service_ref {
     bool is_udp;       /* the port's protocol is UDP instead of TCP */
 };
 
+/* Declares the item, and its index as ITEM_at. The outer loop runs once. */
 #define KUBE_EACH(item, array)                                                                     \
-    for (size_t item##_at = 0; ((item) = json_array_get(array, item##_at)) != NULL; item##_at++)
+    for (size_t item##_at = 0; item##_at == 0; item##_at = 1)                                      \
+        for (json_t * (item); ((item) = json_array_get(array, item##_at)) != NULL; item##_at++)
 
 /* Declares the key and the value. The body must not use break, nor add or remove members. */
 #define KUBE_EACH_MEMBER(key, value, object)                                                       \

@@ -118,7 +118,6 @@ static json_t *pick(struct kube *kube, const json_t *object, const char *paths)
 {
     json_t *copy = kube_keep(kube, json_object());
     const json_t *list = kube_words(kube, paths, " ");
-    const json_t *path;
     KUBE_EACH(path, list)
     {
         json_t *value = value_at(object, text_of(path));
@@ -133,9 +132,8 @@ static json_t *pick_data(struct kube *kube, const char *kind, const json_t *obje
 {
     enum { SECRET_VALUE_MAX = 64 * 1024 }; /* in base64 */
     static const char *const keys[] = {"tls.crt", "tls.key", "ca.crt", "ca.crl", "auth"};
-    json_t *data = kube_keep(kube, json_object()), *value;
-    const char *key;
-    json_object_foreach(text_is(kind, "Secret") ? value_at(object, "data") : NULL, key, value)
+    json_t *data = kube_keep(kube, json_object());
+    KUBE_EACH_MEMBER(key, value, text_is(kind, "Secret") ? value_at(object, "data") : NULL)
     {
         if (json_string_length(value) <= SECRET_VALUE_MAX) { /* a Policy may name it later */
             (void)json_object_set(data, key, value);
@@ -173,7 +171,6 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
     }
     if (text_is(kind, "EndpointSlice")) {
         json_t *slice = pick(kube, object, "metadata.labels ports");
-        const json_t *endpoint;
         KUBE_EACH(endpoint, value_at(object, "endpoints"))
         {
             kube_append(slice, "endpoints",
@@ -239,7 +236,6 @@ void kube_model_list_end(struct kube *kube, const char *kind)
 {
     const json_t *ids =
         kube_keep(kube, graph_unmarked(kube->graph, kube_printf(kube, "%s/", kind)));
-    const json_t *id;
     KUBE_EACH(id, ids)
     {
         delete_object(kube, text_of(id));

@@ -205,7 +205,6 @@ static const char *wildcard_objection(struct kube *kube, const char *key, const 
     bool found = claim->is_incumbent;
     while (!found && (key = wider_key(kube, key)) != NULL) {
         const json_t *fact = owners_of(kube, key);
-        const json_t *item;
         KUBE_EACH(item, value_at(fact, "closed") == NULL ? value_at(fact, "claims") : NULL)
         {
             struct claim holder = claim_from_json(kube, key, item);
@@ -228,15 +227,12 @@ static const char *subdomain_objection(struct kube *kube, const char *key,
     if (!text_is(claim->kind, "Route") || !is_wildcard(key) || kube->options.shared_hosts) {
         return NULL;
     }
-    const char *id;
-    json_t *fact;
     json_t *facts = graph_facts(kube->graph, kube_printf(kube, "below %s", key));
-    json_object_foreach(facts, id, fact)
+    KUBE_EACH_MEMBER(id, fact, facts)
     {
         struct claim holder = {.kind = kube_prefix(kube, id, strcspn(id, "/")),
                                .namespace_ = namespace_in(kube, id),
                                .created = text_at(fact, "created")};
-        const json_t *name;
         KUBE_EACH(name,
                   text_is(holder.namespace_, claim->namespace_) ? NULL : value_at(fact, "hosts"))
         {
@@ -279,7 +275,6 @@ bool kube_would_fall_to_stranger(struct kube *kube, const char *key, const json_
     while (!text_is(key, catch_all)) {
         key = text_or(wider_key(kube, key), catch_all);
         const json_t *claims = value_at(owners_of(kube, key), "claims");
-        const json_t *item;
         KUBE_EACH(item, claims)
         {
             const struct claim wider = claim_from_json(kube, key, item);
@@ -371,7 +366,6 @@ static struct claims collect_claims(struct kube *kube, const json_t *host)
 {
     const char *key = text_at(host, "key");
     struct claims claims = {0};
-    const json_t *item;
     KUBE_EACH(item, value_at(host, "gateways.listeners"))
     {
         struct claim claim = claim_from_json(kube, key, item);

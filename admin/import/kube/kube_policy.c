@@ -57,7 +57,7 @@ static const char *target_error(const json_t *ref, const json_t *route)
 static const char *policy_error(struct source *policy)
 {
     struct kube *kube = policy->kube;
-    const json_t *spec = value_at(policy->object, "spec"), *ref;
+    const json_t *spec = value_at(policy->object, "spec");
     const char *error = NULL;
     json_t *route = kube_policy_fields(policy, "route", NULL, &error);
     json_t *backend = kube_policy_fields(policy, "backend", NULL, &error);
@@ -89,7 +89,6 @@ void kube_policy_task(struct kube *kube, const char *id)
         kube_fault(kube_status_fact(&policy), "Accepted", "Invalid", error);
         kube_report(&policy, KUBE_BLOCK, NULL, "%s", error);
     }
-    const json_t *ref;
     KUBE_EACH(ref, value_at(policy.object, "spec.targetRefs"))
     {
         const char *target = target_id(&policy, ref);
@@ -115,7 +114,7 @@ static void add_attachments(struct kube *kube, const char *target, const char *s
 {
     size_t count = 0;
     struct source *all = kube_sources(kube, kube_printf(kube, "policies of %s", target), &count);
-    json_t *taken = kube_keep(kube, json_object()), *unused;
+    json_t *taken = kube_keep(kube, json_object());
     for (const struct source *policy = all; policy < all + count; policy++) {
         if (!kube_contains(value_at(policy->fact, "sections"), section)) {
             continue;
@@ -125,13 +124,13 @@ static void add_attachments(struct kube *kube, const char *target, const char *s
                       "target", target, " ", section, "error", value_at(policy->fact, "error"));
         (void)json_array_append_new(out, attachment);
         json_t *fields = kube_keep(kube, json_object());
-        const char *name, *lacked = NULL;
-        json_object_foreach(value_at(policy->object, "spec.backend"), name, unused)
+        const char *lacked = NULL;
+        KUBE_EACH_MEMBER(name, unused, value_at(policy->object, "spec.backend"))
         {
             (void)kube_child(fields, kube_printf(kube, "backend.%s", name));
         }
         (void)json_object_update(fields, value_at(policy->object, "spec.route"));
-        json_object_foreach(fields, name, unused)
+        KUBE_EACH_MEMBER(name, unused, fields)
         {
             if (json_object_get(taken, name) != NULL) {
                 kube_set(attachment, "conflict", json_sprintf("an older Policy sets %s", name));
@@ -158,9 +157,8 @@ static void add_target(struct kube *kube, const char *target, const char *sectio
 
 static void add_gateways(const struct source *source, bool are_foreign, json_t *out)
 {
-    const char *own = kube_printf(source->kube, "Gateway/%s/", source->namespace_), *listener;
-    json_t *gateway;
-    json_object_foreach(source->listeners, listener, gateway)
+    const char *own = kube_printf(source->kube, "Gateway/%s/", source->namespace_);
+    KUBE_EACH_MEMBER(listener, gateway, source->listeners)
     {
         const char *name = kube_is_listed("Gateway/*", listener, "") ? strrchr(listener, '/') : "/";
         if ((after(text_of(gateway), own) == NULL) == are_foreign) {
@@ -228,9 +226,8 @@ static json_t *overlay(struct source *source, const ProtobufCMessageDescriptor *
         kube_report(source, KUBE_BLOCK, NULL, "%s: %s", faults.items[0].path, faults.items[0].text);
     }
     faults_deinit(&faults);
-    json_t *result = kube_keep(source->kube, json_deep_copy(spec)), *unused;
-    const char *name;
-    json_object_foreach(fields, name, unused)
+    json_t *result = kube_keep(source->kube, json_deep_copy(spec));
+    KUBE_EACH_MEMBER(name, unused, fields)
     {
         kube_set(result, name, json_incref(value_at(merged, name)));
     }
@@ -251,7 +248,6 @@ static void fit_fields(const struct source *source, const json_t *attachment, co
         kube_remove(fields, "hsts tls");
     }
     const char *identity = kube_printf(kube, "%s %s", source->id, kube_dump(kube, attachment));
-    json_t *limit;
     KUBE_EACH(limit, value_at(fields, "rateLimits"))
     {
         const char *group = kube_stable_name(kube, "policy", identity);
@@ -263,9 +259,8 @@ static void fit_fields(const struct source *source, const json_t *attachment, co
 static void check_setters(struct source *source, json_t *attachment, json_t *fields,
                           json_t *setters)
 {
-    const char *id = text_at(attachment, "id"), *name;
-    json_t *value;
-    json_object_foreach(setters, name, value)
+    const char *id = text_at(attachment, "id");
+    KUBE_EACH_MEMBER(name, value, setters)
     {
         if (!text_at_is(value, "namespace", text_at(attachment, "namespace")) &&
             (value_at(fields, name) != NULL || text_is(name, "clientAddress"))) {
@@ -273,7 +268,7 @@ static void check_setters(struct source *source, json_t *attachment, json_t *fie
             close_target(source, value, "Conflicted", error);
         }
     }
-    json_object_foreach(fields, name, value)
+    KUBE_EACH_MEMBER(name, value, fields)
     {
         if (controls_access(name) && !text_is(name, "denyFrom")) {
             (void)json_object_set(setters, name, attachment);
@@ -294,7 +289,7 @@ static const char *refusal_of(struct source *source, const json_t *host, json_t 
 
 json_t *kube_route_with_policies(struct source *source, json_t *host, json_t *spec)
 {
-    json_t *attachments = attachments_of(source), *attachment, *result = spec;
+    json_t *attachments = attachments_of(source), *result = spec;
     json_t *setters = kube_keep(source->kube, json_object()); /* access field -> attachment */
     const char *own = source->namespace_, *owner = text_or(text_at(host, "namespace"), own);
     KUBE_EACH(attachment, attachments)
@@ -330,7 +325,7 @@ bool kube_canary_is_covered(const struct source *canary, const struct source *ma
 {
     struct source scope = *canary;
     const json_t *covering = kube_find_policies(main_ingress, "");
-    const json_t *own = kube_find_policies(canary, ""), *attachment;
+    const json_t *own = kube_find_policies(canary, "");
     KUBE_EACH(attachment, own)
     {
         const char *id = text_at(attachment, "id");
@@ -352,7 +347,7 @@ json_t *kube_backend_with_policies(struct source *source, const char *home,
                                    const struct service_ref *service, json_t *spec)
 {
     struct kube *kube = source->kube;
-    json_t *all = kube_keep(kube, json_array()), *attachment;
+    json_t *all = kube_keep(kube, json_array());
     /* No mapping refers to the Services of annotations and Policies, which are not destinations. */
     (void)json_array_extend(all, json_is_object(service->at) ? attachments_of(source) : NULL);
     add_target(kube, kube_printf(kube, "Service/%s/%s", service->namespace_, service->name),
@@ -382,7 +377,6 @@ static bool awaits_routes(struct kube *kube, const char *id, const char *section
 void kube_policy_ancestors(const struct source *policy, json_t *facts)
 {
     struct kube *kube = policy->kube;
-    const json_t *ref;
     KUBE_EACH(ref, value_at(policy->object, "spec.targetRefs"))
     {
         const char *id = target_id(policy, ref), *section = section_of(ref);

@@ -112,13 +112,11 @@ static void read_message(const struct reading *reading, const ProtobufCMessageDe
                          const char *prefix, json_t *object)
 {
     struct kube *kube = reading->policy->kube;
-    const char *key;
-    json_t *value, *item;
     KUBE_EACH(item, object)
     {
         read_message(reading, type, prefix, item);
     }
-    json_object_foreach(object, key, value)
+    KUBE_EACH_MEMBER(key, value, object)
     {
         const ProtobufCFieldDescriptor *field = json_find_field(type, key, strlen(key));
         const char *path = kube_printf(kube, "%s.%s", prefix, key);

@@ -31,7 +31,6 @@ static const char *find_claim(struct kube *kube, const json_t *host, const json_
 {
     const char *key = claim_key(kube, host, spec);
     const json_t *tables = tables_of(kube, spec);
-    const json_t *table;
     KUBE_EACH(table, tables)
     {
         const json_t *claim =
@@ -96,7 +95,6 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
     }
     kube_set(kube_tenant(source, host), "hasRoute", json_true());
     const json_t *tables = tables_of(kube, spec);
-    const json_t *table;
     KUBE_EACH(table, tables)
     {
         put(kube_child(kube_child(host, "claims"), text_of(table)), key,

@@ -74,8 +74,9 @@ json_t *kube_merged_facts(struct kube *kube, const char *key)
 {
     json_t *merged = kube_keep(kube, json_object());
     json_t *facts = graph_facts(kube->graph, key);
-    for (void *at = json_object_iter(facts); at != NULL; at = json_object_iter_next(facts, at)) {
-        (void)json_object_update_recursive(merged, json_object_iter_value(at));
+    KUBE_EACH_MEMBER(id, fact, facts)
+    {
+        (void)json_object_update_recursive(merged, fact);
     }
     return merged;
 }
@@ -146,10 +147,9 @@ bool kube_validate(struct source *source, json_t *document)
     struct import trial;
     import_init(&trial, NULL, NULL);
     bool valid = import_emit(&trial, (struct import_place){"", 0}, json_incref(document));
-    for (void *at = json_object_iter(trial.notes); at != NULL;
-         at = json_object_iter_next(trial.notes, at)) {
-        kube_report_as(source, "Invalid", KUBE_ERROR, NULL, "Skein %s",
-                       json_object_iter_key(at) + strlen(": error: "));
+    KUBE_EACH_MEMBER(note, unused, trial.notes)
+    {
+        kube_report_as(source, "Invalid", KUBE_ERROR, NULL, "Skein %s", note + strlen(": error: "));
     }
     import_deinit(&trial);
     return valid;

@@ -33,7 +33,6 @@ void kube_copy_fault(json_t *fact, const char *type, const char *reason, const j
 
 const json_t *kube_find_entry(const json_t *list, const char *field, const char *value)
 {
-    const json_t *entry;
     KUBE_EACH(entry, list)
     {
         if (text_at_is(entry, field, value)) {
@@ -46,9 +45,7 @@ const json_t *kube_find_entry(const json_t *list, const char *field, const char 
 /* The first message with a reason, or NULL. */
 static const char *find_problem(const struct report *report, const char *reason)
 {
-    const char *message;
-    json_t *value;
-    json_object_foreach(value_at(report->facts, "problems"), message, value)
+    KUBE_EACH_MEMBER(message, value, value_at(report->facts, "problems"))
     {
         if (text_is(text_of(value), reason)) {
             return message;
@@ -88,22 +85,20 @@ void kube_set_conditions(const struct report *report, json_t *entry, const json_
 {
     struct kube *kube = report->source.kube;
     json_t *by_type = kube_keep(kube, json_object());
-    json_t *item;
     KUBE_EACH(item, value_at(old, "conditions"))
     {
         (void)json_object_set(by_type, text_at(item, "type"), item);
     }
     const json_t *ours = kube_words(kube, types, " ");
-    const char *type;
     KUBE_EACH(item, ours)
     {
-        type = text_of(item);
+        const char *type = text_of(item);
         json_t *next = condition(report, type, value_at(value_at(fact, "faults"), type),
                                  value_at(by_type, type));
         (void)(next != NULL ? json_object_set_new(by_type, type, next)
                             : json_object_del(by_type, type));
     }
-    json_object_foreach(by_type, type, item)
+    KUBE_EACH_MEMBER(type, item, by_type)
     {
         kube_append(entry, "conditions", json_incref(item));
     }
@@ -115,7 +110,6 @@ static json_t *merge_entries(const json_t *old, const char *field, const char *u
 {
     json_t *merged = json_array();
     size_t used = 0;
-    json_t *entry;
     KUBE_EACH(entry, old)
     {
         (void)json_array_append(merged, text_at_is(entry, field, us) ? json_array_get(ours, used++)
@@ -160,11 +154,11 @@ static void openshift_status(const struct report *report, json_t *status)
 static bool has_lost_all_routes(const struct report *report)
 {
     json_t *routes = value_at(report->facts, "routes");
-    for (void *at = json_object_iter(routes); at != NULL; at = json_object_iter_next(routes, at)) {
-        const json_t *lost =
-            json_object_get(value_at(report->facts, "lost"), json_object_iter_key(at));
+    KUBE_EACH_MEMBER(id, is_served, routes)
+    {
+        const json_t *lost = json_object_get(value_at(report->facts, "lost"), id);
         /* After a refused edit, the previous version needs its DNS record. */
-        if (lost == NULL || (json_is_false(lost) && json_is_true(json_object_iter_value(at)))) {
+        if (lost == NULL || (json_is_false(lost) && json_is_true(is_served))) {
             return false;
         }
     }
@@ -179,7 +173,6 @@ static void ingress_status(const struct report *report, json_t *status)
     const json_t *addresses = value_at(report->facts, "addresses");
     addresses = addresses != NULL ? addresses : graph_value(kube->graph, "addresses");
     json_t *entries = kube_keep(kube, json_array());
-    const json_t *address;
     KUBE_EACH(address, addresses)
     {
         (void)json_array_append_new(
@@ -243,15 +236,14 @@ static void parents_status(const struct report *report, json_t *status, const ch
     }
     const json_t *old = value_at(report->old, list);
     json_t *ours = json_array();
-    json_t *parents = value_at(report->facts, "parents");
-    for (void *at = json_object_iter(parents); at != NULL;
-         at = json_object_iter_next(parents, at)) {
-        json_t *parent = json_object_iter_value(at);
-        const json_t *previous;
-        KUBE_EACH(previous, old)
+    KUBE_EACH_MEMBER(key, parent, value_at(report->facts, "parents"))
+    {
+        const json_t *previous = NULL;
+        KUBE_EACH(item, old)
         {
-            if (text_at_is(previous, "controllerName", us) &&
-                json_equal(value_at(previous, field), value_at(parent, "ref"))) {
+            if (text_at_is(item, "controllerName", us) &&
+                json_equal(value_at(item, field), value_at(parent, "ref"))) {
+                previous = item;
                 break;
             }
         }
@@ -290,9 +282,7 @@ static json_t *status_patch(const struct report *report)
     } else if (value_at(report->facts, "ours") != NULL) {
         gateway_class_status(report, status);
     }
-    const char *key;
-    json_t *value;
-    json_object_foreach(status, key, value)
+    KUBE_EACH_MEMBER(key, value, status)
     {
         const json_t *old = value_at(report->old, key);
         bool both_empty =
@@ -331,9 +321,7 @@ static void send_events(const struct source *source, json_t *problems)
                   source->kind, "namespace", source->namespace_, "name", source->name, "uid",
                   text_at(source->object, "metadata.uid"));
     size_t count = 0;
-    const char *message;
-    json_t *reason;
-    json_object_foreach(problems, message, reason)
+    KUBE_EACH_MEMBER(message, reason, problems)
     {
         if (count++ < EVENTS_MAX) {
             sink->event(sink->arg, involved, text_of(reason), message);
@@ -341,7 +329,7 @@ static void send_events(const struct source *source, json_t *problems)
     }
     const char *key = kube_printf(source->kube, "problems %s", source->id);
     json_t *previous = graph_value(source->kube->graph, key);
-    json_object_foreach(previous, message, reason)
+    KUBE_EACH_MEMBER(message, reason, previous)
     {
         if (sink->resolved != NULL && json_object_get(problems, message) == NULL) {
             sink->resolved(sink->arg, involved, text_of(reason), message);
@@ -396,15 +384,14 @@ void kube_refusal_task(struct kube *kube, const char *key)
 {
     json_t *records = graph_value(kube->graph, key);
     json_t *users = value_at(kube_merged_facts(kube, strchr(key, ' ') + 1), "sources");
-    for (void *at = json_object_iter(records); at != NULL;
-         at = json_object_iter_next(records, at)) {
-        json_t *record = json_object_iter_value(at);
+    KUBE_EACH_MEMBER(id, record, records)
+    {
         if (kube_object(kube, text_at(record, "source")) != NULL) {
-            refuse(kube, text_at(record, "source"), json_object_iter_key(at), record);
+            refuse(kube, text_at(record, "source"), id, record);
         }
-        for (void *user = json_object_iter(users); user != NULL;
-             user = json_object_iter_next(users, user)) {
-            refuse(kube, json_object_iter_key(user), json_object_iter_key(at), record);
+        KUBE_EACH_MEMBER(user_id, user, users)
+        {
+            refuse(kube, user_id, id, record);
         }
     }
 }

@@ -94,7 +94,6 @@ json_t *kube_split(const char *text, const char *separators)
 
 bool kube_contains(const json_t *array, const char *text)
 {
-    const json_t *item;
     KUBE_EACH(item, array)
     {
         if (text_is(text_of(item), text)) {
@@ -208,9 +207,7 @@ static void check_value(struct source *source, const char *name, json_t *value, 
                                            : "a single value");
         return;
     }
-    const char *key;
-    json_t *member;
-    json_object_foreach(value, key, member)
+    KUBE_EACH_MEMBER(key, member, value)
     {
         check_value(source, key, member, json_object_get(shape, key));
     }

@@ -101,9 +101,7 @@ json_t *kube_normalise(json_t *value)
     json_t *copy = json_is_object(value)  ? json_object()
                    : json_is_array(value) ? json_array()
                                           : scalar_text(value);
-    const char *key;
-    json_t *member;
-    json_object_foreach(value, key, member)
+    KUBE_EACH_MEMBER(key, member, value)
     {
         if (!json_is_null(member) && !text_is(key, "managedFields")) {
             put(copy, key, kube_normalise(member));
@@ -119,9 +117,7 @@ json_t *kube_normalise(json_t *value)
 static void record_lines(struct document_walk *walk, json_t *value, size_t line)
 {
     kube_set_line(walk->kube, value, line);
-    const char *key;
-    json_t *member;
-    json_object_foreach(value, key, member)
+    KUBE_EACH_MEMBER(key, member, value)
     {
         size_t member_line = line_of_key(walk, key, line);
         size_t mark = faults_enter_key(&walk->where, key);
@@ -159,7 +155,6 @@ static const struct known_kind *find_kind(const struct source *source)
 
 static void index_targets(struct source *policy, const json_t *target)
 {
-    const json_t *item;
     KUBE_EACH(item, target)
     {
         index_targets(policy, item);
@@ -251,7 +246,6 @@ static bool add_object(struct kube *kube, const char *file, json_t *object)
     json_t *items = json_is_array(object) ? object : value_at(object, "items");
     if (json_is_array(items)) {
         bool complete = true;
-        json_t *item;
         KUBE_EACH(item, items)
         {
             inherit_kind(item, object);

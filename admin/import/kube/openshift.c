@@ -67,8 +67,6 @@ static const char *route_host(struct source *source)
 
 static bool has_admission(const struct source *source, const char *status)
 {
-    const json_t *router;
-    const json_t *condition;
     KUBE_EACH(router, value_at(source->object, "status.ingress"))
     {
         KUBE_EACH(condition, value_at(router, "conditions"))
@@ -125,7 +123,6 @@ static void add_tls(struct source *source, const json_t *tls, const char *namesp
 
 static void add_headers(struct source *source, const char *direction, json_t *spec)
 {
-    const json_t *header;
     KUBE_EACH(header, value_at(value_at(source->object, "spec.httpHeaders.actions"), direction))
     {
         const json_t *value = value_at(header, "action.set.value");
@@ -311,8 +308,7 @@ void openshift_translate(struct source *source, json_t *host)
         (void)json_object_del(options, "healthCheck");
     }
     kube_report_unread(source);
-    const json_t *target = value_at(source->object, "spec.to");
-    add_target(source, target, namespace_, options, spec);
+    add_target(source, value_at(source->object, "spec.to"), namespace_, options, spec);
     KUBE_EACH(target, value_at(source->object, "spec.alternateBackends"))
     {
         add_target(source, target, namespace_, options, spec);

@@ -101,7 +101,6 @@ static void add_kinds(struct source *owner, const json_t *given, json_t *listene
     const json_t *wanted = value_at(given, "allowedRoutes.kinds");
     kube_set(listener, "kinds",
              json_array_size(wanted) > 0 ? json_array() : json_incref(supported));
-    const json_t *entry;
     KUBE_EACH(entry, wanted)
     {
         const char *kind = text_at(entry, "kind");
@@ -145,7 +144,6 @@ static void add_secrets(struct source *owner, const json_t *refs, json_t *listen
                         "the mode Terminate requires certificateRefs");
     }
     kube_set(listener, "binding.secrets", json_array());
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         const char *id;
@@ -181,7 +179,6 @@ static void add_client_auth(struct source *owner, const struct source *gateway, 
     const json_t *own = value_at(given, "tls.frontendValidation"); /* before version 1.4 */
     const json_t *validation =
         own != NULL ? own : value_at(gateway->object, "spec.tls.frontend.default.validation");
-    const json_t *entry;
     KUBE_EACH(entry, value_at(gateway->object, "spec.tls.frontend.perPort"))
     {
         if (text_at_is(entry, "port", text_at(given, "port"))) {
@@ -243,7 +240,6 @@ static json_t *draft_plan(struct source *owner, const struct source *gateway)
         gateway_disable(owner, plan, "Accepted", "Invalid", "it has more than 64 listeners");
         return plan;
     }
-    json_t *listener;
     KUBE_EACH(listener, listeners)
     {
         kube_append(plan, "listeners", new_listener(owner, gateway, listener));
@@ -258,7 +254,6 @@ static void request_addresses(struct source *gateway, json_t *plan)
         gateway_disable(gateway, plan, "Accepted", "Invalid", "it has more than 16 addresses");
         return;
     }
-    const json_t *entry;
     KUBE_EACH(entry, entries)
     {
         const char *value = text_at(entry, "value");

@@ -62,7 +62,6 @@ struct address_book {
 static json_t *address_set(struct kube *kube, const json_t *list)
 {
     json_t *set = kube_keep(kube, json_object());
-    const json_t *item;
     KUBE_EACH(item, list)
     {
         const char *address = gateway_canonical_ip(kube, text_of(item));
@@ -125,7 +124,6 @@ static void check_request(const struct address_book *book, struct source *gatewa
     json_t *requested = value_at(gateway->fact, "requested");
     const char *shared = NULL;
     bool has_own = false;
-    const json_t *item;
     KUBE_EACH(item, requested)
     {
         if (json_object_get(book->published, text_of(item)) != NULL) {
@@ -176,7 +174,6 @@ static void reserve(const struct address_book *book, const struct source *gatewa
     json_t *candidates = former_addresses(book, gateway);
     (void)json_array_extend(candidates, value_at(gateway->fact, "requested"));
     const json_t *shown = evidence == SHOWN_IN_STATUS ? shown_addresses(gateway) : NULL;
-    const json_t *item;
     KUBE_EACH(item, candidates)
     {
         const json_t *holder =
@@ -196,7 +193,6 @@ static bool is_waiting(const struct source *gateway)
 static void grant_request(const struct address_book *book, struct source *gateway)
 {
     json_t *requested = value_at(gateway->fact, "requested");
-    const json_t *item;
     KUBE_EACH(item, requested)
     {
         if (json_object_get(book->holders, text_of(item)) != NULL &&
@@ -219,7 +215,6 @@ static void keep_former(const struct address_book *book, struct source *gateway)
 {
     bool faulty = value_at(gateway->fact, "faults.Programmed") != NULL;
     const json_t *former = former_addresses(book, gateway);
-    const json_t *item;
     KUBE_EACH(item, former)
     {
         if (is_held_by(book, text_of(item), gateway) &&
@@ -251,7 +246,6 @@ static void record(const struct address_book *book, struct source *gateway)
     json_t *holdings = kube_child(gateway->fact, "holdings");
     const json_t *own =
         value_at(gateway->fact, "usesNodes") == NULL ? value_at(gateway->fact, "addresses") : NULL;
-    const json_t *item;
     KUBE_EACH(item, own)
     {
         const char *earlier = text_of(json_object_get(holdings, gateway->id));

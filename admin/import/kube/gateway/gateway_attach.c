@@ -58,9 +58,7 @@ bool gateway_allows(const struct source *source, const char *owner, const json_t
     }
     const json_t *labels = kube_namespace_labels(source);
     bool matches = json_is_object(value_at(rule, "selector"));
-    const char *key;
-    json_t *item;
-    json_object_foreach(value_at(rule, "selector.matchLabels"), key, item)
+    KUBE_EACH_MEMBER(key, item, value_at(rule, "selector.matchLabels"))
     {
         matches &= json_equal(item, json_object_get(labels, key)) != 0;
     }
@@ -176,7 +174,6 @@ static json_t *status_ref(const struct parent *parent)
 static void deny_orphan(struct source *source, const struct parent *parent)
 {
     kube_report(source, KUBE_BLOCK, parent->ref, "the input has no %s", parent->id);
-    const json_t *hostname;
     KUBE_EACH(hostname, value_at(source->object, "spec.hostnames"))
     {
         json_t *fact =
@@ -216,7 +213,6 @@ static void attach_parent(struct source *source, const struct parent *parent, js
         gateway_check_policy(source, parent->kind, name);
     }
     enum attachment best = NO_LISTENER;
-    const json_t *listener;
     KUBE_EACH(listener, value_at(parent->plan, "listeners"))
     {
         enum attachment result = attach(source, parent, listener);
@@ -239,7 +235,6 @@ static void attach_parent(struct source *source, const struct parent *parent, js
 /* part is a rule or one of its backendRefs. */
 static void check_references(struct source *source, const json_t *part, json_t *ancestors)
 {
-    const json_t *item;
     KUBE_EACH(item, value_at(part, "backendRefs"))
     {
         gateway_check_backend(source, item, ancestors);
@@ -282,7 +277,6 @@ void gateway_route_task(struct kube *kube, const char *id)
         return;
     }
     json_t *ancestors = NULL;
-    const json_t *item;
     KUBE_EACH(item, refs)
     {
         struct parent parent = {.ref = item,

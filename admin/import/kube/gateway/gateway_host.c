@@ -63,7 +63,6 @@ static json_t *base_spec(struct source *source, const json_t *host, const char *
 /* The Gateway API requires an error response for the requests of an unresolved filter. */
 static bool has_extension(const json_t *rule)
 {
-    const json_t *filter;
     KUBE_EACH(filter, value_at(rule, "filters"))
     {
         if (value_at(filter, "extensionRef") != NULL || value_at(filter, "externalAuth") != NULL) {
@@ -86,7 +85,6 @@ static void add_rules(struct source *source, json_t *host, const char *table, co
     if (source->policy == NULL) {
         source->policy = kube_keep(source->kube, json_object());
     }
-    json_t *rule;
     KUBE_EACH(rule, rules)
     {
         json_t *spec = json_deep_copy(base);
@@ -226,11 +224,9 @@ void gateway_survey(struct kube *kube, json_t *host)
 {
     size_t count = kube->source_count;
     bool mixed = false;
-    const char *table;
-    json_t *item;
     for (size_t i = 0; i < count; i++) {
         mixed |= !gateway_is_http(&kube->sources[i]);
-        json_object_foreach(value_at(kube->sources[i].fact, "tables"), table, item)
+        KUBE_EACH_MEMBER(table, item, value_at(kube->sources[i].fact, "tables"))
         {
             add_rules(&kube->sources[i], host, table, item, HOST_RANKS - 1);
         }
@@ -240,7 +236,7 @@ void gateway_survey(struct kube *kube, json_t *host)
     }
     json_t *seen = kube_child(host, "listeners");
     for (size_t i = 0; i < count; i++) {
-        json_object_foreach(value_at(kube->sources[i].fact, "tables"), table, item)
+        KUBE_EACH_MEMBER(table, item, value_at(kube->sources[i].fact, "tables"))
         {
             if (json_object_get(seen, text_at(item, "id")) == NULL) {
                 (void)kube_child(seen, text_at(item, "id"));
@@ -248,7 +244,7 @@ void gateway_survey(struct kube *kube, json_t *host)
             }
         }
     }
-    json_object_foreach(value_at(host, "rules"), table, item)
+    KUBE_EACH_MEMBER(table, item, value_at(host, "rules"))
     {
         set_priorities(kube, item);
     }
@@ -282,7 +278,6 @@ static bool merge_schemes(struct kube *kube, const json_t *host, const json_t *p
 void gateway_translate(struct source *source, json_t *host)
 {
     const json_t *secure = value_at(source->policy, "https");
-    json_t *rule;
     KUBE_EACH(rule, value_at(source->policy, "http"))
     {
         if (json_equal(value_at(rule, "attachments"),
@@ -292,9 +287,9 @@ void gateway_translate(struct source *source, json_t *host)
             (void)json_object_del(rule, "spec");
         }
     }
-    for (void *at = json_object_iter(source->policy); at != NULL;
-         at = json_object_iter_next(source->policy, at)) {
-        KUBE_EACH(rule, json_object_iter_value(at))
+    KUBE_EACH_MEMBER(table, rules, source->policy)
+    {
+        KUBE_EACH(rule, rules)
         {
             source->blocked = json_is_true(value_at(rule, "blocked"));
             source->attachments = value_at(rule, "attachments");

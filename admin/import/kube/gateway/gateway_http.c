@@ -56,7 +56,6 @@ static const json_t *or_default(struct kube *kube, const json_t *list)
 
 static void add_conditions(const json_t *conditions, const char *path, json_t *spec)
 {
-    const json_t *condition;
     KUBE_EACH(condition, conditions)
     {
         const char *type = text_or(text_at(condition, "type"), "Exact");
@@ -103,7 +102,6 @@ static void add_match(const json_t *match, json_t *spec)
 
 static void add_headers(const json_t *modifier, const char *direction, json_t *spec)
 {
-    const json_t *item;
     KUBE_EACH(item, value_at(modifier, "remove"))
     {
         kube_add_header(spec, direction, "Delete", text_of(item), NULL);
@@ -192,7 +190,6 @@ static void add_cors(struct source *source, const json_t *filter, json_t *spec)
     const char *all = credentials ? "**" : "*"; /* browsers refuse a star with credentials */
     json_t *cors = json_pack("{sb so}", "allowCredentials", credentials, "maxAge",
                              json_sprintf("%ss", text_or(text_at(filter, "maxAge"), "5")));
-    const json_t *item;
     KUBE_EACH(item, value_at(filter, "allowOrigins"))
     {
         const char *origin = text_of(item);
@@ -278,7 +275,6 @@ static uint64_t add_retry(struct source *source, const json_t *rule, uint64_t at
     json_t *retries =
         json_pack("{sI s[ss]}", "attempts", (json_int_t)attempts, "on", "ConnectFailure", "Reset");
     set_duration(retries, "backoff", MAX(backoff_ms, UINT64_C(1)));
-    const json_t *code;
     KUBE_EACH(code, value_at(retry, "codes"))
     {
         if (code_at == RETRY_CODES_MAX) {
@@ -355,7 +351,6 @@ static void add_session(struct source *source, const json_t *rule, size_t index,
 
 static bool has_filter(const json_t *ref, const json_t *filter)
 {
-    const json_t *item;
     KUBE_EACH(item, value_at(ref, "filters"))
     {
         if (json_equal(item, filter)) {
@@ -367,7 +362,6 @@ static bool has_filter(const json_t *ref, const json_t *filter)
 
 static bool is_shared(const json_t *refs, const json_t *filter)
 {
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         if (!has_filter(ref, filter)) {
@@ -383,12 +377,10 @@ static json_t *add_backend_filters(struct source *source, const char *home, cons
                                    json_t *spec)
 {
     json_t *edits = kube_keep(source->kube, json_array());
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         json_t *own = json_object();
         (void)json_array_append_new(edits, own);
-        const json_t *filter;
         KUBE_EACH(filter, value_at(ref, "filters"))
         {
             const char *type = text_at(filter, "type");
@@ -415,7 +407,6 @@ static json_t *http_action(struct source *source, const char *home, const json_t
 {
     json_t *spec = kube_defaults(source->kube, source->kind);
     const json_t *refs = value_at(rule, "backendRefs");
-    const json_t *filter;
     KUBE_EACH(filter, value_at(rule, "filters"))
     {
         add_filter(source, home, filter, spec);
@@ -438,7 +429,6 @@ static json_t *http_action(struct source *source, const char *home, const json_t
 static json_t *stream_rule(struct source source, const char *home, const json_t *rules)
 {
     json_t *refs = kube_keep(source.kube, json_array());
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         (void)json_array_extend(refs, value_at(rule, "backendRefs"));
@@ -470,14 +460,12 @@ json_t *gateway_rules(const struct source *source, const char *home)
         (void)json_array_append_new(result, stream_rule(*source, home, rules));
         return result;
     }
-    json_t *rule;
     KUBE_EACH(rule, rules)
     {
         struct source scope = *source; /* an error in one rule does not deny the others */
         scope.attachments = kube_find_policies(source, text_at(rule, "name"));
         json_t *action = http_action(&scope, home, rule, rule_at);
         const json_t *matches = or_default(kube, value_at(rule, "matches"));
-        const json_t *match;
         KUBE_EACH(match, matches)
         {
             json_t *spec = json_object();

@@ -45,7 +45,6 @@ static bool list_certificates(const struct source *owner, const json_t *secrets,
 {
     json_t *listed = kube_child(request, "certificates");
     size_t count = json_object_size(listed);
-    const json_t *secret;
     KUBE_EACH(secret, secrets)
     {
         count += json_object_get(listed, text_of(secret)) == NULL;
@@ -91,7 +90,6 @@ static void request_listener(const struct gateway_allotment *all, const struct s
 
 void gateway_request_listeners(const struct gateway_allotment *all)
 {
-    json_t *listener;
     for (enum priority priority = OWNS_THE_ADDRESS; priority <= FIRST_IN_ORDER; priority++) {
         for (size_t i = 0; i < all->count; i++) {
             KUBE_EACH(listener, value_at(all->owners[i].fact, "listeners"))
@@ -131,16 +129,16 @@ json_t *gateway_binding(struct kube *kube, const json_t *listener, const char *h
         return binding;
     }
     const json_t *secrets = value_at(binding, "secrets");
-    json_t *secret;
+    json_t *chosen = json_array_get(secrets, 0);
     KUBE_EACH(secret, secrets)
     {
         if (secret_covers(kube, text_of(secret), host)) {
+            chosen = secret;
             break;
         }
     }
     binding = kube_keep(kube, json_copy(binding));
-    kube_set(binding, "secrets",
-             json_pack("[O]", secret != NULL ? secret : json_array_get(secrets, 0)));
+    kube_set(binding, "secrets", json_pack("[O]", chosen));
     return binding;
 }
 

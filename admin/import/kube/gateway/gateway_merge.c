@@ -49,7 +49,6 @@ static void report_conflict(struct source *owner, json_t *listener, const char *
 /* Within one object, no listener wins a conflict. */
 static void check_siblings(struct source *owner, json_t *listener)
 {
-    const json_t *other;
     KUBE_EACH(other, value_at(owner->fact, "listeners"))
     {
         if (other == listener || !text_at_is(listener, "port", text_at(other, "port")) ||
@@ -128,7 +127,6 @@ void gateway_merge_listeners(const struct gateway_allotment *all)
         if (is_set) {
             inherit(owner, parent);
         }
-        json_t *listener;
         KUBE_EACH(listener, value_at(owner->fact, "listeners"))
         {
             kube_set(listener, "binding.clientCertificate",
@@ -188,7 +186,6 @@ void gateway_group_listeners(const struct gateway_allotment *all)
 {
     struct kube *kube = all->kube;
     json_t *ports = kube_keep(kube, json_object()); /* "GATEWAY-ID PORT" -> HTTPS listeners */
-    json_t *listener;
     for (size_t i = 0; i < all->count; i++) {
         KUBE_EACH(listener, value_at(all->owners[i].fact, "listeners"))
         {
@@ -199,8 +196,9 @@ void gateway_group_listeners(const struct gateway_allotment *all)
             }
         }
     }
-    for (void *at = json_object_iter(ports); at != NULL; at = json_object_iter_next(ports, at)) {
-        const json_t *listeners = value_at(json_object_iter_value(at), "listeners");
+    KUBE_EACH_MEMBER(port, group, ports)
+    {
+        const json_t *listeners = value_at(group, "listeners");
         KUBE_EACH(listener, json_array_size(listeners) > 1 ? listeners : NULL)
         {
             set_connection_group(kube, listener);

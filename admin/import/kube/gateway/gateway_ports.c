@@ -63,7 +63,6 @@ static struct socket socket_of(const struct source *owner, const json_t *gateway
     } else {
         (void)json_array_append_new(socket.keys, json_sprintf("port %s", socket.port_id));
     }
-    const json_t *address;
     KUBE_EACH(address, socket.addresses)
     {
         (void)json_array_append_new(socket.keys,
@@ -119,7 +118,6 @@ static const char *find_obstacle(const struct ports *ports, const struct source 
                                     : kube_printf(kube, "port %s is in use for %s", socket->port,
                                                   text_is(socket->port, "80") ? "Http" : "Https");
     }
-    const json_t *key;
     KUBE_EACH(key, socket->keys)
     {
         const char *user =
@@ -157,7 +155,6 @@ static void take(const struct ports *ports, const struct source *owner, const js
     }
     json_t *holdings = json_object();
     (void)json_object_update(holdings, value_at(gateway, "holdings"));
-    const json_t *key;
     KUBE_EACH(key, socket->keys)
     {
         put(ports->users, text_of(key), json_string(socket->user));
@@ -187,7 +184,6 @@ static void take(const struct ports *ports, const struct source *owner, const js
 
 static bool was_held(const struct ports *ports, const struct socket *socket)
 {
-    const json_t *key;
     KUBE_EACH(key, socket->keys)
     {
         if (text_is(text_of(json_object_get(ports->all->before, text_of(key))), socket->use)) {
@@ -255,15 +251,14 @@ static void assign_ports(const struct gateway_allotment *all)
     struct ports ports = {all, kube_keep(kube, json_object()), kube_keep(kube, json_object()),
                           kube_keep(kube, json_object()), kube_keep(kube, json_object())};
     json_t *reserved = kube_merged_facts(kube, "class ports");
-    for (void *at = json_object_iter(reserved); at != NULL;
-         at = json_object_iter_next(reserved, at)) {
-        const char *user = text_of(json_object_iter_value(at));
-        put(ports.users, kube_printf(kube, "port %s", json_object_iter_key(at)),
+    KUBE_EACH_MEMBER(port, reservation, reserved)
+    {
+        const char *user = text_of(reservation);
+        put(ports.users, kube_printf(kube, "port %s", port),
             json_string(strchr(user, '-') != NULL ? user : "IngressClass"));
     }
     for (enum gateway_evidence evidence = HELD_BEFORE; evidence <= NO_EVIDENCE; evidence++) {
         for (size_t i = 0; i < all->count; i++) {
-            json_t *listener;
             KUBE_EACH(listener, value_at(all->owners[i].fact, "listeners"))
             {
                 offer_port(&ports, &all->owners[i], listener, evidence);
@@ -338,7 +333,6 @@ void gateway_ports_task(struct kube *kube, const char *key)
     gateway_request_listeners(&all);
     for (size_t i = 0; i < all.count; i++) {
         struct source *owner = &all.owners[i];
-        json_t *listener;
         KUBE_EACH(listener, value_at(owner->fact, "listeners"))
         {
             reserve_host(owner, listener);

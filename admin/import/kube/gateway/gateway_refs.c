@@ -15,7 +15,6 @@ bool gateway_is_kind(const json_t *ref, const char *kind)
 void gateway_grant_task(struct kube *kube, const char *id)
 {
     struct source grant = kube_source(kube, id);
-    const json_t *from;
     KUBE_EACH(from, value_at(grant.object, "spec.from"))
     {
         const char *group = text_at_is(from, "kind", "Policy") ? "skein.dev" : GATEWAY_GROUP;
@@ -35,9 +34,9 @@ bool gateway_is_granted(const struct source *source, const char *kind, const jso
     }
     json_t *grants = graph_facts(kube->graph, kube_printf(kube, "grants %s %s/%s", namespace_,
                                                           source->kind, source->namespace_));
-    for (void *at = json_object_iter(grants); at != NULL; at = json_object_iter_next(grants, at)) {
-        const json_t *to;
-        KUBE_EACH(to, value_at(kube_object(kube, json_object_iter_key(at)), "spec.to"))
+    KUBE_EACH_MEMBER(id, grant, grants)
+    {
+        KUBE_EACH(to, value_at(kube_object(kube, id), "spec.to"))
         {
             if (value_at(to, "kind") != NULL && gateway_is_kind(to, kind) &&
                 (value_at(to, "name") == NULL || text_at_is(to, "name", text_at(ref, "name")))) {
@@ -65,7 +64,6 @@ const char *gateway_read_ca(const struct source *source, const json_t *refs, jso
 {
     struct kube *kube = source->kube;
     const char *bundle = "";
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         const char *kind = gateway_is_kind(ref, "ConfigMap") ? "ConfigMap" : "Secret";
@@ -106,7 +104,6 @@ static json_t *policy_tls(struct source *policy, const json_t *validation, const
     json_t *spec =
         kube_keep(kube, json_pack("{s{ss ss*}}", "tls", "serverName",
                                   text_at(validation, "hostname"), "ca", text_or(ca, NULL)));
-    const json_t *name;
     KUBE_EACH(name, value_at(validation, "subjectAltNames"))
     {
         const char *field = text_at_is(name, "type", "URI") ? "uri" : "hostname";
@@ -139,7 +136,6 @@ void gateway_policy_task(struct kube *kube, const char *id)
         kube_fault(status, "Accepted", "NoValidCACertificate", "no CA certificate is usable");
     }
     json_t *tls = policy_tls(&policy, validation, ca, status);
-    const json_t *item;
     KUBE_EACH(item, value_at(policy.object, "spec.targetRefs"))
     {
         if (!gateway_is_kind(item, "Service")) {
@@ -172,7 +168,6 @@ static struct source find_policy(struct kube *kube, const char *key, const char 
 void gateway_policy_conflicts(const struct source *policy, json_t *fact)
 {
     struct kube *kube = policy->kube;
-    const json_t *target;
     KUBE_EACH(target, value_at(policy->object, "spec.targetRefs"))
     {
         struct source winner =
@@ -247,9 +242,9 @@ void gateway_check_backend(struct source *source, const json_t *ref, json_t *anc
         return;
     }
     json_t *policies = graph_facts(kube->graph, policy_key(kube, service.namespace_, service.name));
-    for (void *at = json_object_iter(policies); at != NULL;
-         at = json_object_iter_next(policies, at)) {
-        struct source policy = {.kube = kube, .id = json_object_iter_key(at)};
+    KUBE_EACH_MEMBER(id, fact, policies)
+    {
+        struct source policy = {.kube = kube, .id = id};
         kube_set(kube_status_fact(&policy), "parents", json_incref(ancestors));
     }
 }
@@ -338,7 +333,6 @@ void gateway_add_targets(struct source *source, const char *home, const json_t *
     struct kube *kube = source->kube;
     json_t *targets = kube_keep(kube, json_object()); /* repeated references add up */
     json_int_t largest = 0;
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         json_t *target = gateway_target(source, home, ref);
@@ -355,9 +349,8 @@ void gateway_add_targets(struct source *source, const char *home, const json_t *
         kube_append(spec, "to", failing_target(source));
         return;
     }
-    for (void *at = json_object_iter(targets); at != NULL;
-         at = json_object_iter_next(targets, at)) {
-        json_t *target = json_object_iter_value(at);
+    KUBE_EACH_MEMBER(id, target, targets)
+    {
         json_t *weight = value_at(target, "weight");
         if (json_object_size(targets) > 1 && text_at_is(target, "backend", GATEWAY_NO_BACKEND)) {
             kube_set(target, "keepShare", json_true());

@@ -61,7 +61,6 @@ static void add_listeners(const struct report *report, const json_t *plan, json_
 {
     struct kube *kube = report->source.kube;
     kube_set(status, "listeners", json_array());
-    json_t *listener;
     KUBE_EACH(listener, value_at(plan, "listeners"))
     {
         const char *name = text_at(listener, "name");
@@ -69,7 +68,6 @@ static void add_listeners(const struct report *report, const json_t *plan, json_
             graph_count(kube->graph, kube_printf(kube, "attached %s/%s", report->source.id, name));
         json_t *entry = json_pack("{ss sI s[]}", "name", name, "attachedRoutes",
                                   (json_int_t)attached, "supportedKinds");
-        const json_t *kind;
         KUBE_EACH(kind, value_at(listener, "kinds"))
         {
             kube_append(entry, "supportedKinds",
@@ -92,7 +90,6 @@ static size_t summarize(struct kube *kube, json_t *plan, const char *type, const
 {
     size_t good = 0;
     const char *names = "";
-    const json_t *listener;
     KUBE_EACH(listener, value_at(plan, "listeners"))
     {
         if (value_at(value_at(listener, "faults"), listener_type) == NULL) {
@@ -110,7 +107,6 @@ static size_t summarize(struct kube *kube, json_t *plan, const char *type, const
 
 static bool has_programmed_listener(const json_t *plan)
 {
-    const json_t *listener;
     KUBE_EACH(listener, value_at(plan, "listeners"))
     {
         if (value_at(listener, "faults.Programmed") == NULL) {
@@ -150,7 +146,6 @@ static void add_addresses(struct kube *kube, json_t *plan, json_t *status)
 static bool allows_insecure_fallback(const json_t *frontend)
 {
     bool found = text_at_is(frontend, "default.validation.mode", "AllowInsecureFallback");
-    const json_t *entry;
     KUBE_EACH(entry, value_at(frontend, "perPort"))
     {
         found |= text_at_is(entry, "tls.validation.mode", "AllowInsecureFallback");

@@ -115,7 +115,6 @@ void ingress_task(struct kube *kube, const char *id)
     kube_find_controller(&source, ingress_class_name(&source));
     kube_check_shape(&source, shape);
     const json_t *rules = ingress_all_rules(&source);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         if (value_at(rule, "host") == NULL &&
@@ -169,7 +168,6 @@ static void survey_server_snippet(struct source *source, json_t *host)
                     text_at(host, "namespace"), text_at(host, "name"));
         kube_set(source->policy, "blocksHost", json_true());
     }
-    const json_t *location;
     KUBE_EACH(location, value_at(source->policy, "locations"))
     {
         put(kube_child(host, "ranks"), text_at(location, "path"), json_null());
@@ -196,8 +194,6 @@ void ingress_survey(struct source *source, json_t *host)
         survey_server_snippet(source, host);
     }
     ingress_survey_tls(source, host);
-    const json_t *rule;
-    json_t *path;
     KUBE_EACH(rule, rules)
     {
         const json_t *paths = value_at(rule, "http.paths");
@@ -244,9 +240,9 @@ static json_t *path_rank(const json_t *host, const char *text)
     if (json_is_null(json_object_get(ranks, text))) {
         const char **paths = mem_array(json_object_size(ranks), sizeof(*paths));
         size_t count = 0;
-        for (void *at = json_object_iter(ranks); at != NULL;
-             at = json_object_iter_next(ranks, at)) {
-            paths[count++] = json_object_iter_key(at);
+        KUBE_EACH_MEMBER(path, rank, ranks)
+        {
+            paths[count++] = path;
         }
         qsort(paths, count, sizeof(*paths), compare_paths);
         for (size_t i = 0; i < count; i++) {
@@ -572,7 +568,6 @@ static void emit_path_rules(struct source *source, json_t *host, const json_t *p
     }
     const json_t *snippet = kube_annotation(source, NGINX "configuration-snippet");
     json_int_t priority = integer_at(spec, "priority") + (json_int_t)json_array_size(rules);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         if (value_at(rule, "rewrite") != NULL && find_canary(source, host, path) != NULL) {
@@ -729,7 +724,6 @@ static void emit_host_rules(struct source *source, json_t *host)
             text_at(host, "namespace"), text_at(host, "name"));
         return;
     }
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         json_t *spec = json_pack("{ss ss sI}", "path", ".*", "pathType", "Regex", "priority",
@@ -773,8 +767,6 @@ void ingress_translate(struct source *source, json_t *host)
         emit_app_root(source, host);
         emit_host_rules(source, host);
     }
-    const json_t *rule;
-    const json_t *path;
     KUBE_EACH(rule, rules)
     {
         KUBE_EACH(path, value_at(rule, "http.paths"))
@@ -790,7 +782,6 @@ void ingress_translate(struct source *source, json_t *host)
 
 static void report_unused_canary(struct source *source, json_t *host, const json_t *rule)
 {
-    const json_t *path;
     KUBE_EACH(path, value_at(rule, "http.paths"))
     {
         const json_t *canary = find_canary(source, host, path);
@@ -818,7 +809,6 @@ static void emit_refusals(struct source *source, json_t *host)
         value_at(kube_tenant(source, host), "hasRoute") == NULL) {
         return;
     }
-    json_t *condition;
     KUBE_EACH(condition, value_at(source->settings, "refusals"))
     {
         kube_set(host, "hasRefusals", json_true());
@@ -837,7 +827,6 @@ void ingress_finish(struct source *source, json_t *host)
         backend = NULL;
     }
     const json_t *rules = ingress_rules(source);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         bool has_routes = value_at(host, "claims") != NULL;

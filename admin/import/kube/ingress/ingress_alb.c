@@ -28,8 +28,7 @@ static const char *group_key(const struct source *source)
 
 void ingress_join_alb_group(struct source *source)
 {
-    json_t *annotations = value_at(source->object, "metadata.annotations");
-    KUBE_EACH_MEMBER(name, value, annotations)
+    KUBE_EACH_MEMBER(name, value, value_at(source->object, "metadata.annotations"))
     {
         if (source->controller == CONTROLLER_ALB && after(name, ALB) != NULL &&
             kube_is_listed("scheme ssl-redirect load-balancer-attributes inbound-cidrs waf* "
@@ -46,8 +45,9 @@ static void inherit_from_group(struct source *source)
 {
     json_t *facts = graph_facts(source->kube->graph, group_key(source));
     source->inherited = kube_keep(source->kube, json_object());
-    for (void *at = json_object_iter(facts); at != NULL; at = json_object_iter_next(facts, at)) {
-        KUBE_EACH_MEMBER(name, value, json_object_iter_value(at))
+    KUBE_EACH_MEMBER(id, fact, facts)
+    {
+        KUBE_EACH_MEMBER(name, value, fact)
         {
             if (*kube_annotation_text(source, name) == '\0') {
                 (void)json_object_set(source->inherited, name, value);
@@ -113,7 +113,6 @@ static void read_ports(struct source *source)
     bool https = value == NULL && kube_annotation(source, ALB "certificate-arn") != NULL;
     bool http = value == NULL && !https;
     bool valid = value == NULL || json_array_size(ports) > 0;
-    const json_t *port;
     KUBE_EACH(port, ports)
     {
         bool is_http = text_at_is(port, "HTTP", "80");
@@ -166,7 +165,6 @@ static void read_attributes(struct source *source, const char *name)
 {
     const json_t *value = kube_annotation(source, name);
     const json_t *items = kube_list(source->kube, text_of(value));
-    const json_t *item;
     KUBE_EACH(item, items)
     {
         read_attribute(source, value, text_of(item));
@@ -215,10 +213,10 @@ static json_t *action_of(struct source *source, const json_t *backend)
 /* The keys of an action may start in either case. */
 static const json_t *member(const json_t *object, const char *key)
 {
-    json_t *map = unconst(object);
-    for (void *at = json_object_iter(map); at != NULL; at = json_object_iter_next(map, at)) {
-        if (strcasecmp(json_object_iter_key(at), key) == 0) {
-            return json_object_iter_value(at);
+    KUBE_EACH_MEMBER(name, value, unconst(object))
+    {
+        if (strcasecmp(name, key) == 0) {
+            return value;
         }
     }
     return NULL;
@@ -252,7 +250,6 @@ void ingress_apply_alb_action(struct source *source, const json_t *backend, json
 
 static void read_actions(struct source *source)
 {
-    const json_t *rule;
     json_t *rules = unconst(ingress_rules(source));
     json_t *leading = json_array_get(ingress_all_rules(source), 0);
     if (*text_at(leading, "host") == '\0') {

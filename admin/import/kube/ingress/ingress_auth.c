@@ -128,7 +128,6 @@ struct path_owner {
 static void find_longer_path(const struct source *source, const json_t *rule, const char *target,
                              struct path_owner *best)
 {
-    const json_t *path;
     KUBE_EACH(path, value_at(rule, "http.paths"))
     {
         const char *prefix = text_at(path, "path");
@@ -154,7 +153,6 @@ static const char *own_host_backend(struct source *source, const json_t *host,
         if (kube->live && !text_is(kube->sources[i].namespace_, source->namespace_)) {
             continue; /* another namespace must neither decide on these requests nor break them */
         }
-        const json_t *rule;
         KUBE_EACH(rule, value_at(kube->sources[i].object, "spec.rules"))
         {
             if (strcasecmp(text_or(text_at(rule, "host"), "*"), name) == 0) {
@@ -190,8 +188,8 @@ static json_t *users_of_map(struct kube *kube, const json_t *secret)
     (void)json_object_update(names, value_at(secret, "stringData"));
     struct buf text;
     buf_init(&text, HTPASSWD_BYTES_MAX);
-    for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
-        const char *name = json_object_iter_key(at);
+    KUBE_EACH_MEMBER(name, value, names)
+    {
         const char *hash = kube_secret_value(kube, secret, name);
         if (!kube->live || is_password_hash(hash)) {
             (void)buf_printf(&text, "%s:%s\n", name, hash);
@@ -258,7 +256,6 @@ static void add_sign_in(struct source *source, const json_t *host, const json_t 
     /* The node returns the user to a path if signIn is one, and to the whole URL otherwise. */
     bool returns_to_path = strchr(base, '$') != NULL;
     const json_t *items = kube_words(kube, text_of(value) + strlen(base), "?&");
-    const json_t *item;
     KUBE_EACH(item, items)
     {
         const char *text = text_of(item);
@@ -287,7 +284,6 @@ static void add_response_headers(struct source *source, json_t *forward)
 {
     const json_t *value = kube_annotation(source, NGINX "auth-response-headers");
     const json_t *names = kube_list(source->kube, text_of(value));
-    json_t *name;
     KUBE_EACH(name, names)
     {
         if (strcasecmp(text_of(name), "Set-Cookie") != 0) { /* the client gets it in any case */
@@ -365,7 +361,6 @@ static json_t *exempt_networks(struct source *source, const json_t *at, const js
     draft_init(&draft, 0);
     struct err_info err;
     bool valid = true;
-    const json_t *item;
     KUBE_EACH(item, denied)
     {
         struct cidr *hole = draft_new(&draft, sizeof(*hole));

@@ -76,7 +76,6 @@ static void read_addresses(struct source *class_, json_t *plan)
     const json_t *value = kube_annotation(class_, SKEIN "addresses");
     json_t *addresses = kube_words(class_->kube, text_of(value), ", ");
     bool valid = json_array_size(addresses) > 0 && json_array_size(addresses) <= ADDRESSES_MAX;
-    const json_t *address;
     KUBE_EACH(address, addresses)
     {
         const char *text = text_of(address);
@@ -172,7 +171,6 @@ static json_t *class_addresses(struct kube *kube, const json_t *plan)
     const json_t *service =
         kube_object(kube, kube_printf(kube, "Service/%s", text_at(plan, "service")));
     json_t *addresses = json_array();
-    const json_t *entry;
     KUBE_EACH(entry, value_at(service, "status.loadBalancer.ingress"))
     {
         const char *address = text_or(text_at(entry, "ip"), text_at(entry, "hostname"));

@@ -67,9 +67,8 @@ static const char *find_installed(struct kube *kube, json_t *candidates, const c
     /* The usual names belong to the class nginx. */
     for (size_t i = 0; i < (text_is(class_name, "nginx") ? ARRAY_LEN(names) : 2); i++) {
         const char *pattern = kube_printf(kube, "%s%s", folder, text_or(names[i], "*-controller"));
-        for (void *at = json_object_iter(candidates); at != NULL;
-             at = json_object_iter_next(candidates, at)) {
-            const char *id = json_object_iter_key(at);
+        KUBE_EACH_MEMBER(id, fact, candidates)
+        {
             if (fnmatch(pattern, id, 0) == 0 &&
                 (names[i] != NULL ||
                  text_is(release, metadata_text(kube_object(kube, id), "labels",
@@ -95,9 +94,9 @@ static bool in_same_namespace(const char *id, const char *other)
 static void read_for_import(struct kube *kube, json_t *candidates, json_t *settings)
 {
     const char *installed = find_installed(kube, candidates, "nginx");
-    for (void *at = json_object_iter(candidates); at != NULL;
-         at = json_object_iter_next(candidates, at)) {
-        struct source map = kube_source(kube, json_object_iter_key(at));
+    KUBE_EACH_MEMBER(id, fact, candidates)
+    {
+        struct source map = kube_source(kube, id);
         if (installed == NULL || in_same_namespace(installed, map.id)) {
             nginx_read_settings(&map, settings);
         } else {
@@ -114,9 +113,9 @@ static const char *report_unused(struct kube *kube, json_t *candidates, const js
 {
     enum { LIST_BYTES_MAX = 300 };
     const char *list = "";
-    for (void *at = json_object_iter(candidates); at != NULL;
-         at = json_object_iter_next(candidates, at)) {
-        struct source map = kube_source(kube, json_object_iter_key(at));
+    KUBE_EACH_MEMBER(id, fact, candidates)
+    {
+        struct source map = kube_source(kube, id);
         if (json_object_get(used, map.id) != NULL || !nginx_has_settings(map.object)) {
             continue;
         }

@@ -11,7 +11,6 @@ static json_t *read_statuses(struct source *source)
     const json_t *items = kube_list(source->kube, text_of(value));
     bool seen[600] = {false};
     json_t *statuses = json_array();
-    const json_t *item;
     KUBE_EACH(item, items)
     {
         uint64_t status = 0;

@@ -27,7 +27,6 @@ static bool is_listed(const struct source *source, const char *key, const json_t
         return after(kube_printf(source->kube, "%s/", text), ACME_FOLDER "/") != NULL;
     }
     const json_t *prefixes = kube_list(source->kube, text_of(list));
-    const json_t *prefix;
     KUBE_EACH(prefix, prefixes)
     {
         if (after(text, text_of(prefix)) != NULL) {

@@ -60,7 +60,6 @@ static void read_schemes(struct source *source, const char *name, const char *ht
     const json_t *list = annotation_list(source, name);
     bool has_http = false;
     bool has_https = false;
-    const json_t *item;
     KUBE_EACH(item, list)
     {
         has_http |= kube_is_listed(http, text_of(item), "");

@@ -27,7 +27,6 @@ void ingress_publish_foreign(struct source *source)
     }
     ingress_join_alb_group(source);
     const json_t *rules = ingress_all_rules(source);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         if (*text_or(text_at(rule, "host"), "*") == '*') {
@@ -109,12 +108,10 @@ static bool may_precede(const struct entry *wide, const struct entry *own)
 static void check_precedence(struct source *source, const struct entry *wide)
 {
     const json_t *rules = ingress_all_rules(source);
-    const json_t *index;
     KUBE_EACH(index, value_at(source->fact, "rules"))
     {
         size_t rule_at = (size_t)json_integer_value(index);
         const json_t *rule = json_array_get(rules, rule_at);
-        const json_t *path;
         KUBE_EACH(path, value_at(rule, "http.paths"))
         {
             struct entry own = {source, text_at(rule, "host"), rule_at, path};
@@ -137,7 +134,6 @@ static bool check_ingress(struct source *source, const struct source *other, con
     bool is_same = text_is(other->id, source->id);
     bool found = false;
     const json_t *rules = ingress_all_rules(other);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         struct entry wide = {other, text_at(rule, "host"), rule_at, NULL};
@@ -146,7 +142,6 @@ static bool check_ingress(struct source *source, const struct source *other, con
         }
         /* The empty rule stands for a default backend. */
         found |= json_object_size(rule) == 0 && !is_same;
-        const json_t *path;
         KUBE_EACH(path, value_at(rule, "http.paths"))
         {
             if (is_same && rule_at + path_at == 0 && *wide.host == '\0' &&
@@ -169,8 +164,9 @@ static const char *check_all(struct source *source, const json_t *host, bool com
     struct kube *kube = source->kube;
     const char *found = NULL;
     json_t *facts = compares_all_hosts(source) ? graph_facts(kube->graph, WIDE_RULES) : NULL;
-    for (void *at = json_object_iter(facts); at != NULL; at = json_object_iter_next(facts, at)) {
-        struct source other = kube_source(kube, json_object_iter_key(at));
+    KUBE_EACH_MEMBER(id, fact, facts)
+    {
+        struct source other = kube_source(kube, id);
         other.controller = source->controller; /* an import has one class */
         if ((source->controller != CONTROLLER_ALB || ingress_shares_alb(source, &other)) &&
             check_ingress(source, &other, text_at(host, "name"), compares)) {

@@ -51,8 +51,6 @@ static void set_written_priority(struct source *source, const json_t *path, bool
     const json_t *rules = ingress_rules(source);
     size_t start = 0;
     size_t position = 0;
-    const json_t *rule;
-    const json_t *other;
     KUBE_EACH(rule, rules)
     {
         const json_t *paths = value_at(rule, "http.paths");

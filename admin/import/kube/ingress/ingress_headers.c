@@ -129,7 +129,6 @@ static void apply_edit(const struct source *source, const json_t *backend, const
 /* A block with an add_header of its own inherits none. */
 static bool has_addition(const json_t *block)
 {
-    const json_t *edit;
     KUBE_EACH(edit, value_at(block, "edits"))
     {
         if (json_is_true(value_at(edit, "adds"))) {
@@ -156,7 +155,6 @@ static void apply_conditional_edits(const struct source *source, const json_t *b
                                     const json_t *block, json_t *spec)
 {
     json_t *own = kube_keep(source->kube, json_object());
-    json_t *edit;
     apply_expires(source, value_at(block, "expires"), own);
     KUBE_EACH(edit, value_at(block, "edits"))
     {
@@ -175,7 +173,6 @@ void nginx_apply_edits(const struct source *source, const json_t *backend, const
     const json_t *expires = value_at(source->policy, "expires");
     expires = expires != NULL ? expires : value_at(server, "expires");
     apply_expires(source, expires != NULL ? expires : value_at(source->settings, "expires"), spec);
-    const json_t *edit;
     KUBE_EACH(edit, value_at(source->settings, "edits"))
     {
         apply_edit(source, backend, edit, spec);
@@ -200,7 +197,6 @@ void nginx_apply_edits(const struct source *source, const json_t *backend, const
 void nginx_apply_rule_edits(const struct source *source, const json_t *rule, json_t *spec)
 {
     bool adds = has_addition(rule);
-    const json_t *edit;
     json_t *inherited = value_at(spec, "headers.response");
     for (size_t i = json_array_size(inherited); adds && i-- > 0;) {
         if (text_at_is(json_array_get(inherited, i), "action", "Add")) {
@@ -253,10 +249,9 @@ json_t *nginx_header_map(struct source *source, const char *key, const json_t *v
         return NULL;
     }
     json_t *headers = kube_keep(kube, json_object());
-    json_t *data = value_at(map, "data");
-    for (void *at = json_object_iter(data); at != NULL; at = json_object_iter_next(data, at)) {
-        const char *text = kube_trim(kube, text_of(json_object_iter_value(at)));
-        put(headers, json_object_iter_key(at), json_string(text));
+    KUBE_EACH_MEMBER(header, text, value_at(map, "data"))
+    {
+        put(headers, header, json_string(kube_trim(kube, text_of(text))));
     }
     return headers;
 }

@@ -39,7 +39,6 @@ static json_t *own_aliases(struct source *source)
     const json_t *value = kube_annotation(source, NGINX "server-alias");
     const json_t *names = kube_list(source->kube, text_of(value));
     json_t *aliases = kube_keep(source->kube, json_object());
-    const json_t *name;
     KUBE_EACH(name, names)
     {
         char canonical[NAME_LONG_MAX_BYTES + 1];
@@ -74,10 +73,8 @@ static json_t *share_aliases(struct source *source, const char *host, json_t *ow
         kube_set(fact, "names", json_incref(own));
         kube_set_text(fact, "class", class_name);
     }
-    const char *id;
-    json_t *fact;
     json_t *facts = graph_facts(kube->graph, key);
-    json_object_foreach(facts, id, fact)
+    KUBE_EACH_MEMBER(id, fact, facts)
     {
         if (!text_is(id, source->id) && json_object_size(aliases) < ALIASES_PER_HOST_MAX &&
             (text_at_is(fact, "class", class_name) || *text_at(fact, "class") == '\0' ||
@@ -93,7 +90,6 @@ static json_t *share_aliases(struct source *source, const char *host, json_t *ow
 static bool has_only_challenges(const json_t *rule)
 {
     const json_t *paths = value_at(rule, "http.paths");
-    const json_t *path;
     KUBE_EACH(path, paths)
     {
         if (!ingress_is_challenge(path)) {
@@ -119,7 +115,6 @@ void ingress_join_hosts(struct source *source)
     bool redirects = kube_flag(source, NGINX "from-to-www-redirect", false) && !is_canary;
     json_t *own = is_canary ? kube_keep(source->kube, json_object()) : own_aliases(source);
     const json_t *rules = ingress_all_rules(source);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         const char *host = text_or(text_at(rule, "host"), "*");
@@ -130,9 +125,9 @@ void ingress_join_hosts(struct source *source)
         }
         kube_set(fact, "isReal", is_canary ? NULL : json_true());
         json_t *aliases = share_aliases(source, host, own);
-        for (void *at = json_object_iter(aliases); at != NULL;
-             at = json_object_iter_next(aliases, at)) {
-            json_t *by_host = kube_child(join(source, tls, json_object_iter_key(at)), "aliases");
+        KUBE_EACH_MEMBER(alias, unused, aliases)
+        {
+            json_t *by_host = kube_child(join(source, tls, alias), "aliases");
             kube_append(kube_child(by_host, host), "rules", json_integer((json_int_t)rule_at));
         }
         if (redirects) {
@@ -191,7 +186,6 @@ const json_t *ingress_rules(const struct source *source)
     json_t *rules = kube_keep(source->kube, json_array());
     const json_t *all = ingress_all_rules(source);
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
-        const json_t *index;
         KUBE_EACH(index, value_at(source->fact, lists[i]))
         {
             (void)json_array_append(rules, json_array_get(all, (size_t)json_integer_value(index)));

@@ -100,7 +100,6 @@ static void add_retry_condition(struct source *source, const json_t *at, const c
                              : is_status                ? "Status"
                                                         : "";
     const json_t *list = kube_words(source->kube, conditions, " ");
-    json_t *condition;
     KUBE_EACH(condition, list)
     {
         if (!kube_contains(value_at(retries, "on"), text_of(condition))) {
@@ -131,7 +130,6 @@ static void add_retries(struct source *source, json_t *route)
     json_t *retries = kube_child(route, "retries");
     const json_t *words =
         kube_words(source->kube, text_or(text_of(when), "error timeout"), " \t\r\n");
-    const json_t *word;
     KUBE_EACH(word, words)
     {
         add_retry_condition(source, when, text_of(word), retries);

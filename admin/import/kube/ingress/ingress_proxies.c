@@ -31,7 +31,6 @@ static json_t *read_networks(struct kube *kube, const char *text, bool *ret_has_
 {
     json_t *networks = kube_keep(kube, json_array());
     const json_t *words = kube_list(kube, text);
-    const json_t *word;
     KUBE_EACH(word, words)
     {
         struct cidr cidr;
@@ -88,15 +87,12 @@ void nginx_publish_proxies(struct kube *kube)
 {
     json_t *wanted = graph_publish(kube->graph, KUBE_SETTINGS_KEY);
     bool is_unknown = false;
-    const char *key;
-    json_t *settings;
-    json_object_foreach(graph_published(kube->graph), key, settings)
+    KUBE_EACH_MEMBER(key, settings, graph_published(kube->graph))
     {
         /* The settings of a ConfigMap that was not found have no "proxies". */
         is_unknown |= after(key, NGINX_SETTINGS_KEY) != NULL &&
                       (value_at(settings, "proxies") == NULL ||
                        value_at(settings, "proxies.problem") != NULL);
-        json_t *network;
         KUBE_EACH(network, value_at(settings, "proxies.networks"))
         {
             if (!kube_contains(value_at(wanted, "configMap.trustedProxies"), text_of(network))) {

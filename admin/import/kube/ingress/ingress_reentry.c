@@ -13,7 +13,6 @@
 static const json_t *choose_path(const json_t *paths, const char *known, bool is_whole)
 {
     const json_t *best = NULL;
-    const json_t *path;
     KUBE_EACH(path, paths)
     {
         const char *rest = after(known, ingress_path_text(path));
@@ -84,7 +83,6 @@ const json_t *ingress_find_reentry(struct source *source, json_t *host, const js
             continue;
         }
         const json_t *paths = ingress_paths(other);
-        const json_t *path;
         KUBE_EACH(path, paths)
         {
             /* The Prefix /a also takes /a/, and so competes with a path that is one byte longer. */

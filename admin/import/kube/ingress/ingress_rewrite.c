@@ -47,7 +47,6 @@ static bool add_query(const struct source *source, const char *query, json_t *ta
 {
     struct kube *kube = source->kube;
     const json_t *items = kube_words(kube, query, "&");
-    const json_t *item;
     KUBE_EACH(item, items)
     {
         const char *equals = strchrnul(text_of(item), '=');
@@ -272,7 +271,6 @@ void nginx_remove_absent_groups(json_t *spec)
     regex_free(regex);
     remove_groups(spec, "redirect.url", count);
     remove_groups(spec, "rewrite.replacePath", count);
-    json_t *edit;
     KUBE_EACH(edit, value_at(spec, "rewrite.query"))
     {
         remove_groups(edit, "value", count);

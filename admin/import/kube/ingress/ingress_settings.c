@@ -95,11 +95,10 @@ static bool is_off(const json_t *value)
 
 static bool has_key(const json_t *map, bool only_guards)
 {
-    json_t *data = value_at(map, "data");
-    for (void *at = json_object_iter(data); at != NULL; at = json_object_iter_next(data, at)) {
-        const struct setting *setting = find_setting(json_object_iter_key(at));
-        if (only_guards ? setting->guards && !is_off(json_object_iter_value(at))
-                        : setting->use != IGNORED) {
+    KUBE_EACH_MEMBER(name, value, value_at(map, "data"))
+    {
+        const struct setting *setting = find_setting(name);
+        if (only_guards ? setting->guards && !is_off(value) : setting->use != IGNORED) {
             return true;
         }
     }
@@ -154,7 +153,6 @@ static void read_refusals(struct source *map, const char *key, const char *heade
     struct kube *kube = map->kube;
     const json_t *entries = kube_words(kube, nginx_setting(map, key), ",");
     const char *joined = "";
-    const json_t *entry;
     KUBE_EACH(entry, entries)
     {
         const char *pattern = refusal_pattern(kube, text_of(entry));
@@ -194,7 +192,6 @@ static void read_header_map(struct source *map, const char *key, bool in_request
 static void read_headers(struct source *map, json_t *settings)
 {
     const json_t *names = kube_words(map->kube, nginx_setting(map, "hide-headers"), ", ");
-    const json_t *name;
     KUBE_EACH(name, names)
     {
         (void)nginx_add_edit(map, settings,
@@ -280,8 +277,9 @@ void nginx_read_settings(struct source *map, json_t *settings)
     if (data != NULL && !json_is_object(data)) {
         kube_report(map, KUBE_BLOCK, data, "data must be a mapping");
     }
-    for (void *at = json_object_iter(data); at != NULL; at = json_object_iter_next(data, at)) {
-        read_setting(map, json_object_iter_key(at), json_object_iter_value(at), settings);
+    KUBE_EACH_MEMBER(name, value, data)
+    {
+        read_setting(map, name, value, settings);
     }
     read_refusals(map, "block-user-agents", "User-Agent", settings);
     read_refusals(map, "block-referers", "Referer", settings);

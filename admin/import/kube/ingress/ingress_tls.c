@@ -18,8 +18,6 @@ static void set_first(json_t *positions, const char *name, size_t position)
 json_t *ingress_index_tls(const struct source *source)
 {
     json_t *index = json_pack("{s{}}", "listed");
-    const json_t *entry;
-    const json_t *name;
     KUBE_EACH(entry, value_at(source->object, "spec.tls"))
     {
         if (json_array_size(value_at(entry, "hosts")) == 0) {
@@ -41,12 +39,10 @@ static const json_t *covered_hosts(struct source *source, const json_t *index)
         return value_at(index, "covered");
     }
     json_t *covered = kube_child(unconst(index), "covered");
-    const json_t *entry;
     KUBE_EACH(entry, value_at(source->object, "spec.tls"))
     {
         const json_t *names = kube_secret_names(
             kube, kube_find(kube, "Secret", source->namespace_, text_at(entry, "secretName")));
-        const json_t *name;
         KUBE_EACH(name, names)
         {
             set_first(covered, text_of(name), entry_at);

@@ -139,9 +139,9 @@ static bool read_middleware(struct source *source, const struct source *object, 
         }
         bool valid = json_object_size(spec) == 1 && value_at(seen, known->type) == NULL;
         kube_set(seen, known->type, json_true());
-        for (void *at = json_object_iter(config); at != NULL;
-             at = json_object_iter_next(config, at)) {
-            valid &= among(json_object_iter_key(at), known->options);
+        KUBE_EACH_MEMBER(option, value, config)
+        {
+            valid &= among(option, known->options);
         }
         return valid && known->read(source, object->namespace_, config);
     }
@@ -174,7 +174,6 @@ void ingress_read_middlewares(struct source *source)
     const json_t *value = kube_annotation(source, MIDDLEWARES);
     const json_t *names = kube_list(kube, text_of(value));
     json_t *seen = kube_keep(kube, json_object());
-    const json_t *name;
     KUBE_EACH(name, names)
     {
         const char *id = find_middleware(kube, text_of(name));
@@ -210,7 +209,6 @@ void ingress_strip_prefix(struct source *source, const json_t *path, json_t *spe
 {
     const char *text = text_at(spec, "path");
     bool is_exact = text_at_is(spec, "pathType", "Exact");
-    const json_t *item;
     KUBE_EACH(item, value_at(source->policy, "stripPrefixes"))
     {
         const char *prefix = text_of(item);

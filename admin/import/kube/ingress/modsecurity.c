@@ -80,7 +80,6 @@ static bool set_number(json_t *config, const char *path, const char *text, uint6
 static bool read_actions(const char *text, bool is_unconditional, json_t *config)
 {
     json_t *actions = kube_split(text, ", \t");
-    const json_t *action;
     bool known = true;
     KUBE_EACH(action, actions)
     {
@@ -125,7 +124,6 @@ static bool remove_rules(const json_t *words, bool is_tag, json_t *config)
     bool valid = true;
     for (size_t i = 1; i < json_array_size(words); i++) {
         json_t *items = kube_split(text_of(json_array_get(words, i)), is_tag ? "" : " \t");
-        const json_t *item;
         KUBE_EACH(item, items)
         {
             valid &= exclude(config, is_tag, text_of(item), NULL);
@@ -140,7 +138,6 @@ static bool remove_targets(const char *rule, bool is_tag, const char *text, json
 {
     json_t *targets = kube_split(text, "|,");
     json_t *variables = json_array();
-    const json_t *target;
     bool valid = json_array_size(targets) != 0;
     KUBE_EACH(target, targets)
     {

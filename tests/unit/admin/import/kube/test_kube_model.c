@@ -159,7 +159,6 @@ static void change(struct rig *rig, const char *yaml, bool exists)
     json_decref(object);
     (void)json_array_clear(rig->changed);
     update(rig);
-    const json_t *pending;
     KUBE_EACH(pending, rig->pending)
     {
         json_t *patch = kube_model_status(rig->model, text_of(pending), "2026-01-01T00:00:00Z");
