@@ -388,10 +388,8 @@ bool kube_nodes_support(struct kube *kube, enum capability capability)
 
 bool kube_service_prefers_zone(const json_t *service)
 {
-    const json_t *annotations = value_at(service, "metadata.annotations");
-    const json_t *mode = json_object_get(annotations, "service.kubernetes.io/topology-aware-hints");
-    mode =
-        mode != NULL ? mode : json_object_get(annotations, "service.kubernetes.io/topology-mode");
+    const json_t *mode = kube_annotation_of(service, "service.kubernetes.io/topology-aware-hints");
+    mode = mode != NULL ? mode : kube_annotation_of(service, "service.kubernetes.io/topology-mode");
     const char *distribution = text_at(service, "spec.trafficDistribution");
     /* PreferSameNode falls back to the zone, which is as near as Skein can get. */
     return among(text_of(mode), "Auto auto") ||

@@ -291,8 +291,6 @@ const char *kube_port_protocol(const struct service_ref *ref); /* "TCP" or "UDP"
 const json_t *kube_service_port(struct kube *kube, const struct service_ref *ref);
 void kube_backend_task(struct kube *kube, const char *key);
 
-/* Zones of endpoints, and preferZone for Services that ask for topology-aware routing. */
-
 /* Reads spec.trafficDistribution and the topology-mode annotation. */
 bool kube_service_prefers_zone(const json_t *service);
 

@@ -7,7 +7,6 @@
 #include "node/base/buf.h"
 #include "node/base/cidr.h"
 #include "node/base/htpasswd.h"
-#include "node/base/mem.h"
 
 #include <fnmatch.h>
 

@@ -9,7 +9,6 @@
 #include "node/base/url.h"
 
 #include <ctype.h>
-#include <stdlib.h>
 
 enum { URL_BYTES_MAX = 8192 };
 
