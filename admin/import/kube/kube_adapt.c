@@ -24,7 +24,6 @@ json_t *kube_networks(const char *text, bool skips_invalid)
 {
     json_t *words = kube_split(text, ", \t\r\n");
     json_t *networks = json_array();
-    json_t *word;
     KUBE_EACH(word, words)
     {
         struct cidr network;
@@ -56,7 +55,7 @@ const char *kube_escape_path(struct kube *kube, const char *text)
             len += 3;
         }
     }
-    return kube_printf(kube, "%.*s", (int)len, path); /* validation refuses one that was cut */
+    return kube_prefix(kube, path, len); /* validation refuses one that was cut */
 }
 
 const char *kube_trim(struct kube *kube, const char *text)
@@ -66,7 +65,7 @@ const char *kube_trim(struct kube *kube, const char *text)
     while (len > 0 && isspace((unsigned char)text[len - 1])) {
         len--;
     }
-    return kube_printf(kube, "%.*s", (int)len, text);
+    return kube_prefix(kube, text, len);
 }
 
 json_t *kube_parse_hsts(const char *value)
@@ -207,7 +206,6 @@ json_t *kube_adapt_route(struct source *source, const json_t *original)
 {
     json_t *spec = kube_keep(source->kube, json_deep_copy(original));
     adapt_headers(source, spec, spec);
-    json_t *target;
     KUBE_EACH(target, value_at(spec, "to"))
     {
         adapt_headers(source, target, spec);
@@ -216,7 +214,7 @@ json_t *kube_adapt_route(struct source *source, const json_t *original)
     ingress_trim_local(spec);
     escape_dollars(value_at(spec, value_at(spec, "redirect") != NULL ? "redirect" : "rewrite"),
                    source, spec);
-    const json_t *fields = kube_keep(source->kube, kube_split(optional_fields, " "));
+    const json_t *fields = kube_words(source->kube, optional_fields, " ");
     for (size_t i = 0; i < json_array_size(fields); i++) {
         adapt_optional_field(source, text_of(json_array_get(fields, i)), spec);
     }

@@ -3,7 +3,6 @@
  */
 #include "admin/import/kube/kube_internal.h"
 
-#include "admin/import/kube/kube_model.h"
 #include "node/base/addr.h"
 #include "proto/validate/validate.h"
 
@@ -29,7 +28,6 @@ const char *kube_port_protocol(const struct service_ref *ref)
 static const json_t *find_port(const json_t *ports, const char *protocol, const char *wanted,
                                bool is_pod_port)
 {
-    const json_t *port;
     KUBE_EACH(port, ports)
     {
         if (text_is(text_or(text_at(port, "protocol"), "TCP"), protocol) &&
@@ -79,8 +77,15 @@ static void add_pod(struct kube *kube, json_t *pods, const char *host, const cha
     }
     const json_t *known = json_object_get(pods, address);
     if (known == NULL || state > json_integer_value(json_array_get(known, 0))) {
-        (void)json_object_set_new(pods, address, json_pack("[is]", (int)state, zone));
+        put(pods, address, json_pack("[is]", (int)state, zone));
     }
+}
+
+/* Kubernetes accepts any text as a zone, and an invalid one must not hold up the Backend. */
+static const char *endpoint_zone(struct kube *kube, const json_t *endpoint)
+{
+    const char *zone = text_at(endpoint, "zone");
+    return zone_is_valid(zone) && kube_nodes_support(kube, CAPABILITY_ZONES) ? zone : "";
 }
 
 static void add_slices(struct kube *kube, const struct service_ref *ref, const char *wanted,
@@ -88,19 +93,19 @@ static void add_slices(struct kube *kube, const struct service_ref *ref, const c
 {
     json_t *slices =
         graph_facts(kube->graph, kube_printf(kube, "slices %s/%s", ref->namespace_, ref->name));
-    for (void *at = json_object_iter(slices); at != NULL; at = json_object_iter_next(slices, at)) {
-        const json_t *slice = kube_object(kube, json_object_iter_key(at));
+    KUBE_EACH_MEMBER(id, fact, slices)
+    {
+        const json_t *slice = kube_object(kube, id);
         const json_t *port =
             find_port(value_at(slice, "ports"), kube_port_protocol(ref), wanted, false);
         if (port == NULL ||
             (*ref->port != '\0' && *wanted == '\0' && *text_at(port, "name") != '\0')) {
             continue;
         }
-        const json_t *endpoint;
         KUBE_EACH(endpoint, value_at(slice, "endpoints"))
         {
             add_pod(kube, pods, text_of(json_array_get(value_at(endpoint, "addresses"), 0)),
-                    text_at(port, "port"), pod_state(endpoint), kube_endpoint_zone(kube, endpoint));
+                    text_at(port, "port"), pod_state(endpoint), endpoint_zone(kube, endpoint));
         }
     }
 }
@@ -109,13 +114,11 @@ static void add_slices(struct kube *kube, const struct service_ref *ref, const c
 static void add_endpoints(const struct kube *kube, json_t *pods, json_t *spec)
 {
     json_int_t active = POD_TERMINATING;
-    const char *address;
-    json_t *value;
-    json_object_foreach(pods, address, value)
+    KUBE_EACH_MEMBER(address, value, pods)
     {
         active = MAX(active, json_integer_value(json_array_get(value, 0)));
     }
-    json_object_foreach(pods, address, value)
+    KUBE_EACH_MEMBER(address, value, pods)
     {
         json_int_t state = json_integer_value(json_array_get(value, 0));
         const char *zone = text_of(json_array_get(value, 1));
@@ -152,6 +155,16 @@ static bool selects_http2(const struct service_ref *ref, const json_t *port)
     return ref->app_protocol && (strstr(protocol, "h2c") != NULL || text_is(protocol, "grpc"));
 }
 
+/* Sets preferZone in a Backend's spec if the Service asks for it and the balance allows it. */
+static void prefer_zone(struct kube *kube, const json_t *service, json_t *spec)
+{
+    bool binds = among(text_at(spec, "balance"), "Source Hash First");
+    if (kube_service_prefers_zone(service) && !binds &&
+        kube_nodes_support(kube, CAPABILITY_ZONES)) {
+        kube_set(spec, "preferZone", json_true());
+    }
+}
+
 static void resolve(struct kube *kube, const struct service_ref *ref, const char *external_port,
                     json_t *spec)
 {
@@ -166,8 +179,7 @@ static void resolve(struct kube *kube, const struct service_ref *ref, const char
                     text_or(external_port, text_or(text_at(port, "port"), ref->port)), POD_READY,
                     "");
         }
-    } else if (port != NULL && ref->cluster_ip &&
-               !text_is(text_at(service, "spec.clusterIP"), "None")) {
+    } else if (port != NULL && ref->cluster_ip && !text_at_is(service, "spec.clusterIP", "None")) {
         if (value_at(service, "spec.clusterIP") != NULL) {
             add_pod(kube, pods, text_at(service, "spec.clusterIP"), text_at(port, "port"),
                     POD_READY, "");
@@ -178,7 +190,7 @@ static void resolve(struct kube *kube, const struct service_ref *ref, const char
         add_slices(kube, ref, ref->port, pods);
     }
     add_endpoints(kube, pods, spec);
-    kube_prefer_zone(kube, service, spec);
+    prefer_zone(kube, service, spec);
 }
 
 static void add_cluster_name(struct source *source, const struct service_ref *ref, json_t *spec)
@@ -186,7 +198,7 @@ static void add_cluster_name(struct source *source, const struct service_ref *re
     struct kube *kube = source->kube;
     const json_t *service = kube_find(kube, "Service", ref->namespace_, ref->name);
     const json_t *port = kube_service_port(kube, ref);
-    bool headless = text_is(text_at(service, "spec.clusterIP"), "None");
+    bool headless = text_at_is(service, "spec.clusterIP", "None");
     const char *number = text_or(headless ? pod_port(port) : text_at(port, "port"), ref->port);
     if (!is_number(number)) {
         kube_report(source, KUBE_NOTE, ref->at,
@@ -222,7 +234,7 @@ static const char *import_backend(struct source *source, const char *namespace_,
         import_name(kube->import, "Backend", namespace_, text, name);
         bool valid =
             kube_emit(source, NULL, kube_document(kube, "Backend", namespace_, name, spec));
-        (void)json_object_set_new(kube->emitted, key, json_string(valid ? name : ""));
+        put(kube->emitted, key, json_string(valid ? name : ""));
     }
     return text_of(json_object_get(kube->emitted, key));
 }
@@ -257,8 +269,7 @@ static const char *request_backend(struct source *source, const char *namespace_
     (void)json_object_update(fact, request);
     (void)kube_child(kube_child(fact, "sources"), source->id);
     if (!text_is(namespace_, service->namespace_)) {
-        (void)kube_child(graph_publish(kube->graph, kube_printf(kube, "guests %s", key)),
-                         namespace_);
+        (void)kube_child(kube_publish(kube, "guests %s", key), namespace_);
     }
     return name;
 }
@@ -307,7 +318,6 @@ static void add_endpoint_policies(struct kube *kube, const struct service_ref *s
     bool is_external = value_at(kube_find(kube, "Service", service->namespace_, service->name),
                                 "spec.externalName") != NULL;
     size_t active = 0;
-    const json_t *endpoint;
     KUBE_EACH(endpoint, value_at(spec, "endpoints"))
     {
         struct addr addr;
@@ -341,8 +351,9 @@ void kube_backend_task(struct kube *kube, const char *key)
     resolve(kube, &service, text_at(request, "externalPort"), spec);
     add_endpoint_policies(kube, &service, spec);
     json_t *guests = kube_merged_facts(kube, kube_printf(kube, "guests %s", key));
-    for (void *at = json_object_iter(guests); at != NULL; at = json_object_iter_next(guests, at)) {
-        kube_append(spec, "allowNamespaces", json_string(json_object_iter_key(at)));
+    KUBE_EACH_MEMBER(namespace_, guest, guests)
+    {
+        kube_append(spec, "allowNamespaces", json_string(namespace_));
     }
     json_t *document =
         kube_document(kube, "Backend", service.namespace_, strchr(key, '/') + 1, spec);
@@ -377,33 +388,12 @@ bool kube_nodes_support(struct kube *kube, enum capability capability)
 
 bool kube_service_prefers_zone(const json_t *service)
 {
-    const json_t *annotations = value_at(service, "metadata.annotations");
-    const json_t *mode = json_object_get(annotations, "service.kubernetes.io/topology-aware-hints");
-    mode =
-        mode != NULL ? mode : json_object_get(annotations, "service.kubernetes.io/topology-mode");
+    const json_t *mode = kube_annotation_of(service, "service.kubernetes.io/topology-aware-hints");
+    mode = mode != NULL ? mode : kube_annotation_of(service, "service.kubernetes.io/topology-mode");
     const char *distribution = text_at(service, "spec.trafficDistribution");
     /* PreferSameNode falls back to the zone, which is as near as Skein can get. */
-    return text_is(text_of(mode), "Auto") || text_is(text_of(mode), "auto") ||
-           text_is(distribution, "PreferClose") || text_is(distribution, "PreferSameZone") ||
-           text_is(distribution, "PreferSameNode");
-}
-
-/* Kubernetes accepts any text as a zone, and an invalid one must not hold up the Backend. */
-const char *kube_endpoint_zone(struct kube *kube, const json_t *endpoint)
-{
-    const char *zone = text_at(endpoint, "zone");
-    return zone_is_valid(zone) && kube_nodes_support(kube, CAPABILITY_ZONES) ? zone : "";
-}
-
-void kube_prefer_zone(struct kube *kube, const json_t *service, json_t *spec)
-{
-    const char *balance = text_at(spec, "balance");
-    bool binds =
-        text_is(balance, "Source") || text_is(balance, "Hash") || text_is(balance, "First");
-    if (kube_service_prefers_zone(service) && !binds &&
-        kube_nodes_support(kube, CAPABILITY_ZONES)) {
-        kube_set(spec, "preferZone", json_true());
-    }
+    return among(text_of(mode), "Auto auto") ||
+           among(distribution, "PreferClose PreferSameZone PreferSameNode");
 }
 
 /*
@@ -430,9 +420,8 @@ void kube_retained_task(struct kube *kube, const char *key)
     const json_t *record = graph_value(kube->graph, key);
     const char *path = strchr(key, ' ') + 1, *backend = kube_printf(kube, "backend %s", path);
     if (value_at(record, "guests") != NULL) {
-        (void)json_object_update(
-            graph_publish(kube->graph, kube_printf(kube, "guests %s", backend)),
-            value_at(record, "guests"));
+        (void)json_object_update(kube_publish(kube, "guests %s", backend),
+                                 value_at(record, "guests"));
     }
     const json_t *requests = graph_facts(kube->graph, backend);
     if (json_object_size(requests) > (json_object_get(requests, key) != NULL ? 1U : 0U)) {

@@ -100,7 +100,7 @@ enum certificate_use { USE_BY_REFERENCE, USE_BY_NAME, USE_AS_CLIENT };
 static bool is_in_namespace(struct kube *kube, const char *id, const char *namespace_)
 {
     const char *part = kube_printf(kube, "/%s/", namespace_);
-    return strncmp(strchr(id, '/'), part, strlen(part)) == 0;
+    return after(strchr(id, '/'), part) != NULL;
 }
 
 static json_t *certificate_document(struct kube *kube, const char *namespace_, const char *name,
@@ -126,7 +126,7 @@ static const char *import_certificate(struct source *source, const char *namespa
                     is_client ? kube_printf(kube, "%s-client", stem) : stem, name);
         bool valid =
             kube_emit(source, NULL, certificate_document(kube, namespace_, name, spec, !is_client));
-        (void)json_object_set_new(kube->emitted, key, json_string(valid ? name : ""));
+        put(kube->emitted, key, json_string(valid ? name : ""));
     }
     return text_of(json_object_get(kube->emitted, key));
 }
@@ -173,7 +173,7 @@ static const char *request_certificate(struct source *source, const char *namesp
     kube_set(fact, "client", use == USE_AS_CLIENT ? json_true() : NULL);
     (void)kube_child(kube_child(fact, "sources"), source->id);
     if (use == USE_BY_NAME) {
-        (void)graph_publish(kube->graph, kube_printf(kube, "selectable %s", key));
+        (void)kube_publish(kube, "selectable %s", key);
     }
     return name;
 }
@@ -194,7 +194,6 @@ const char *kube_choose_certificate(struct source *source, const char *namespace
 {
     struct kube *kube = source->kube;
     json_t *covering = kube_keep(kube, json_array());
-    json_t *holder;
     KUBE_EACH(holder, holders)
     {
         const json_t *names = kube_secret_names(kube, kube_object(kube, text_of(holder)));

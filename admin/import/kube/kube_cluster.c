@@ -10,8 +10,7 @@
 
 bool kube_is_cluster_kind(const char *kind)
 {
-    return text_is(kind, "Settings") || text_is(kind, "Shard") ||
-           text_is(kind, "NamespaceLimits") || text_is(kind, "AddressList");
+    return among(kind, "Settings Shard NamespaceLimits AddressList");
 }
 
 static json_t *add_document(struct kube *kube, const char *kind, const char *namespace_,
@@ -40,7 +39,7 @@ void kube_address_list_task(struct kube *kube, const char *id)
 
 void kube_limits_task(struct kube *kube, const char *id)
 {
-    (void)graph_publish(kube->graph, kube_printf(kube, "namespace %s", strrchr(id, '/') + 1));
+    (void)kube_publish(kube, "namespace %s", strrchr(id, '/') + 1);
 }
 
 void kube_namespace_task(struct kube *kube, const char *key)
@@ -82,7 +81,6 @@ void kube_settings_object_task(struct kube *kube, const char *id)
     } else if (value_at(result, "refusal") != NULL) {
         kube_report(&source, KUBE_BLOCK, NULL, "%s", text_at(result, "refusal"));
     } else {
-        const json_t *warning;
         KUBE_EACH(warning, value_at(result, "warnings"))
         {
             kube_report_as(&source, "Warning", KUBE_NOTE, NULL, "%s", text_of(warning));

@@ -3,7 +3,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 #include "admin/import/kube/ingress/ingress.h"
-#include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
 #include "proto/validate/validate.h"
 
@@ -30,8 +29,7 @@ json_t *kube_join_host(struct source *source, const char *table, const char *nam
     kube_announce_claim(source, key);
     kube_set(fact, "blocked", source->blocked ? json_true() : NULL);
     if (*name == '*') {
-        (void)graph_publish(source->kube->graph,
-                            kube_printf(source->kube, "wildcards of %s", source->namespace_));
+        (void)kube_publish(source->kube, "wildcards of %s", source->namespace_);
     }
     return fact;
 }
@@ -133,8 +131,7 @@ static json_t *report_dropped(struct kube *kube, const char *id, const json_t *h
             (void)json_object_del(problems, message);
         }
     }
-    (void)json_object_del(fact, "served");
-    (void)json_object_del(fact, "routes");
+    kube_remove(fact, "served routes");
     kube_report_as(&source, "NotServed", KUBE_ERROR, NULL,
                    "not served on host %s, where the namespace has no valid route",
                    text_at(host, "name"));
@@ -160,7 +157,6 @@ static bool drop_invalid_tenants(struct kube *kube, const json_t *host, json_t *
                  own_wildcards)) {
             continue;
         }
-        const json_t *id;
         KUBE_EACH(id, sources)
         {
             (void)json_object_set(dropped, kube_printf(kube, "status %s", text_of(id)),
@@ -201,7 +197,7 @@ static json_t *settle_host(struct kube *kube, const char *key)
         host = translate_host(kube, key, dropped, false);
     }
     if (json_object_size(dropped) == 0 || json_array_size(kube->documents) > 0 ||
-        text_is(text_at(host, "name"), "*") ||
+        text_at_is(host, "name", "*") ||
         json_object_get(graph_value(kube->graph, "held hosts"), key) != NULL) {
         return host;
     }
@@ -217,7 +213,7 @@ static json_t *settle_host(struct kube *kube, const char *key)
 static bool must_keep_tenure(struct kube *kube, const json_t *host, const char *table)
 {
     return value_at(host, "first.waiting") != NULL && json_array_size(kube->documents) == 0 &&
-           text_is(table, "https") && !text_is(text_at(host, "name"), "*") &&
+           text_is(table, "https") && !text_at_is(host, "name", "*") &&
            kube_is_incumbent(kube, text_at(host, "key"), text_at(host, "first.namespace"));
 }
 
@@ -261,10 +257,8 @@ void kube_host_task(struct kube *kube, const char *key)
             keep_from_strangers(kube, host, table);
         }
     }
-    const json_t *route;
     KUBE_EACH(route, value_at(host, "invalid") != NULL ? kube->documents : NULL)
     {
-        (void)json_object_set_new(value_at(route, "metadata.annotations"), KUBE_NO_CLAIM_ANNOTATION,
-                                  json_string("true"));
+        put(value_at(route, "metadata.annotations"), KUBE_NO_CLAIM_ANNOTATION, json_string("true"));
     }
 }

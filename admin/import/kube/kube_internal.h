@@ -90,8 +90,10 @@ struct service_ref {
     bool is_udp;       /* the port's protocol is UDP instead of TCP */
 };
 
+/* Declares the item, and its index as ITEM_at. The outer loop runs once. */
 #define KUBE_EACH(item, array)                                                                     \
-    for (size_t item##_at = 0; ((item) = json_array_get(array, item##_at)) != NULL; item##_at++)
+    for (size_t item##_at = 0; item##_at == 0; item##_at = 1)                                      \
+        for (json_t * (item); ((item) = json_array_get(array, item##_at)) != NULL; item##_at++)
 
 /* Declares the key and the value. The body must not use break, nor add or remove members. */
 #define KUBE_EACH_MEMBER(key, value, object)                                                       \
@@ -108,10 +110,17 @@ static inline const char *text_or(const char *text, const char *fallback)
     return text != NULL && *text != '\0' ? text : fallback;
 }
 
+static inline json_t *kube_annotation_of(const json_t *object, const char *name)
+{
+    return json_object_get(value_at(object, "metadata.annotations"), name);
+}
+
 /* ---- kube_value.c ---- */
 
 json_t *kube_keep(struct kube *kube, json_t *value);
 const char *kube_printf(struct kube *kube, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* graph_publish with a formatted key. */
+#define kube_publish(kube, ...)      graph_publish((kube)->graph, kube_printf(kube, __VA_ARGS__))
 #define kube_prefix(kube, text, len) kube_printf(kube, "%.*s", (int)(len), text)
 const char *kube_lower(struct kube *kube, const char *text);
 #define kube_child draft_object /* an object, created if absent */
@@ -123,6 +132,9 @@ void kube_set_text(json_t *object, const char *path, const char *text); /* "" se
 void kube_copy(json_t *to, const json_t *from, const char *names);
 void kube_remove(json_t *object, const char *names);
 json_t *kube_split(const char *text, const char *separators); /* a new reference */
+/* The same as a kept value. kube_list splits at commas and white space. */
+#define kube_words(kube, text, separators) kube_keep(kube, kube_split(text, separators))
+#define kube_list(kube, text)              kube_words(kube, text, ", \t\r\n")
 bool kube_contains(const json_t *array, const char *text);
 uint64_t kube_hash(const json_t *value);
 /* A valid object name that depends only on the arguments. */
@@ -169,6 +181,8 @@ const char *kube_shard_domain(const struct source *source);
 /* Both validate a document and report its faults. kube_emit also outputs it. */
 bool kube_validate(struct source *source, json_t *document);
 bool kube_emit(struct source *source, const json_t *at, json_t *document);
+/* Validates the spec of an object in the source's namespace that is never emitted. */
+bool kube_try(struct source *source, const char *kind, const char *name, json_t *spec);
 json_t *kube_document(struct kube *kube, const char *kind, const char *namespace_, const char *name,
                       json_t *spec); /* spec is borrowed */
 
@@ -277,16 +291,8 @@ const char *kube_port_protocol(const struct service_ref *ref); /* "TCP" or "UDP"
 const json_t *kube_service_port(struct kube *kube, const struct service_ref *ref);
 void kube_backend_task(struct kube *kube, const char *key);
 
-/* Zones of endpoints, and preferZone for Services that ask for topology-aware routing. */
-
 /* Reads spec.trafficDistribution and the topology-mode annotation. */
 bool kube_service_prefers_zone(const json_t *service);
-
-/* Returns the zone of an EndpointSlice's endpoint, or "". */
-const char *kube_endpoint_zone(struct kube *kube, const json_t *endpoint);
-
-/* Sets preferZone in a Backend's spec if the Service asks for it and the balance allows it. */
-void kube_prefer_zone(struct kube *kube, const json_t *service, json_t *spec);
 
 /* ---- kube_host.c ---- */
 
@@ -311,6 +317,9 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
 /* direction is "request" or "response". The value is literal text, or NULL for Delete. */
 void kube_add_header(json_t *spec, const char *direction, const char *action, const char *name,
                      const char *value);
+/* Appends an edit to the list at a path. The value is a template. It and action may be NULL. */
+void kube_add_edit(json_t *owner, const char *list, const char *action, const char *name,
+                   const char *value);
 /* Scales a weight from 0..largest to the range of Skein. A positive weight stays positive. */
 json_int_t kube_scale_weight(struct source *source, uint64_t weight, uint64_t largest);
 

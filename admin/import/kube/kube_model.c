@@ -3,8 +3,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_internal.h"
-#include "admin/import/kube/kube_model.h"
 #include "node/base/mem.h"
 
 static void slice_task(struct kube *kube, const char *id)
@@ -12,8 +10,7 @@ static void slice_task(struct kube *kube, const char *id)
     struct source slice = kube_source(kube, id);
     const json_t *service =
         json_object_get(value_at(slice.object, "metadata.labels"), "kubernetes.io/service-name");
-    (void)graph_publish(kube->graph,
-                        kube_printf(kube, "slices %s/%s", slice.namespace_, text_of(service)));
+    (void)kube_publish(kube, "slices %s/%s", slice.namespace_, text_of(service));
 }
 
 static void shard_task(struct kube *kube, UNUSED const char *id)
@@ -120,8 +117,7 @@ static bool has_status(const char *kind)
 static json_t *pick(struct kube *kube, const json_t *object, const char *paths)
 {
     json_t *copy = kube_keep(kube, json_object());
-    const json_t *list = kube_keep(kube, kube_split(paths, " "));
-    const json_t *path;
+    const json_t *list = kube_words(kube, paths, " ");
     KUBE_EACH(path, list)
     {
         json_t *value = value_at(object, text_of(path));
@@ -136,9 +132,8 @@ static json_t *pick_data(struct kube *kube, const char *kind, const json_t *obje
 {
     enum { SECRET_VALUE_MAX = 64 * 1024 }; /* in base64 */
     static const char *const keys[] = {"tls.crt", "tls.key", "ca.crt", "ca.crl", "auth"};
-    json_t *data = kube_keep(kube, json_object()), *value;
-    const char *key;
-    json_object_foreach(text_is(kind, "Secret") ? value_at(object, "data") : NULL, key, value)
+    json_t *data = kube_keep(kube, json_object());
+    KUBE_EACH_MEMBER(key, value, text_is(kind, "Secret") ? value_at(object, "data") : NULL)
     {
         if (json_string_length(value) <= SECRET_VALUE_MAX) { /* a Policy may name it later */
             (void)json_object_set(data, key, value);
@@ -176,7 +171,6 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
     }
     if (text_is(kind, "EndpointSlice")) {
         json_t *slice = pick(kube, object, "metadata.labels ports");
-        const json_t *endpoint;
         KUBE_EACH(endpoint, value_at(object, "endpoints"))
         {
             kube_append(slice, "endpoints",
@@ -242,7 +236,6 @@ void kube_model_list_end(struct kube *kube, const char *kind)
 {
     const json_t *ids =
         kube_keep(kube, graph_unmarked(kube->graph, kube_printf(kube, "%s/", kind)));
-    const json_t *id;
     KUBE_EACH(id, ids)
     {
         delete_object(kube, text_of(id));
@@ -268,17 +261,15 @@ void kube_model_reject(struct kube *kube, const char *group, const json_t *docum
     json_t *records = kube_keep(kube, json_object());
     (void)json_object_update(records, graph_value(kube->graph, key));
     if (reason != NULL) {
-        json_t *source =
-            json_object_get(value_at(document, "metadata.annotations"), SOURCE_ANNOTATION);
-        (void)json_object_set_new(records, id,
-                                  json_pack("{ss ss sO*}", "reason", reason, "message",
-                                            text_or(message, reason), "source", source));
+        json_t *source = kube_annotation_of(document, SOURCE_ANNOTATION);
+        put(records, id,
+            json_pack("{ss ss sO*}", "reason", reason, "message", text_or(message, reason),
+                      "source", source));
     } else {
         (void)json_object_del(records, id);
     }
     graph_put(kube->graph, key, json_object_size(records) > 0 ? records : NULL);
-    const json_t *hash =
-        json_object_get(value_at(document, "metadata.annotations"), KUBE_POLICY_ANNOTATION);
+    const json_t *hash = kube_annotation_of(document, KUBE_POLICY_ANNOTATION);
     if (hash != NULL && kube_is_listed("Invalid " KUBE_UPGRADE_PENDING, text_or(reason, ""), "")) {
         key = kube_printf(kube, KUBE_POLICY_REFUSAL "//%s", text_of(hash));
         graph_put(kube->graph, key, json_object_get(records, id));

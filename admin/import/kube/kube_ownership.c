@@ -1,7 +1,6 @@
 /*
  * The rule for which namespaces may use a host. The header states it.
  */
-#include "admin/import/kube/kube_internal.h"
 
 #include "admin/import/kube/gateway/gateway.h"
 #include "node/base/mem.h"
@@ -51,7 +50,7 @@ static bool is_wildcard(const char *key)
 static const char *wider_key(struct kube *kube, const char *key)
 {
     const char *name = host_of(key);
-    const char *dot = strchr(strncmp(name, "**.", 3) == 0 ? name + 3 : name, '.');
+    const char *dot = strchr(after(name, "**.") != NULL ? name + 3 : name, '.');
     return dot == NULL ? NULL
                        : kube_printf(kube, "%.*s%s%s", (int)(name - key), key,
                                      *name == '*' ? "**" : "*", dot);
@@ -62,7 +61,7 @@ static const char *namespace_in(struct kube *kube, const char *id)
 {
     const char *start = strchrnul(id, '/');
     start += *start == '/';
-    return kube_printf(kube, "%.*s", (int)strcspn(start, "/"), start);
+    return kube_prefix(kube, start, strcspn(start, "/"));
 }
 
 /* Timestamps have whole seconds. A controller breaks ties by the order in which it saw objects. */
@@ -89,8 +88,7 @@ static enum kube_tenure tenure_on(struct kube *kube, const char *key, const char
     /* The result must not change when this update reports the host's new Routes. */
     const char *id = kube_printf(kube, "%s %s", key, namespace_);
     if (json_object_get(kube->incumbents, id) == NULL) {
-        (void)json_object_set_new(kube->incumbents, id,
-                                  json_integer(sink->had_host(sink->arg, key, namespace_)));
+        put(kube->incumbents, id, json_integer(sink->had_host(sink->arg, key, namespace_)));
     }
     return (enum kube_tenure)json_integer_value(json_object_get(kube->incumbents, id));
 }
@@ -138,7 +136,7 @@ static bool admits(struct kube *kube, const struct claim *holder, const struct c
         return listener_admits(kube, holder, claim, same_host);
     }
     if (holder->share != NULL) {
-        const json_t *listed = kube_keep(kube, kube_split(holder->share, ", "));
+        const json_t *listed = kube_words(kube, holder->share, ", ");
         return kube_contains(listed, "*") || kube_contains(listed, claim->namespace_);
     }
     /* ingress-nginx merges Ingresses, which is no reason to merge an Ingress with a Gateway. */
@@ -193,7 +191,7 @@ static struct claim claim_from_json(struct kube *kube, const char *key, const js
 static const char *describe(struct kube *kube, const struct claim *holder, const char *key)
 {
     return kube_printf(kube, "an older %s in namespace %s has the host %s", holder->kind,
-                       holder->namespace_, host_of(key) + (strncmp(host_of(key), "**", 2) == 0));
+                       holder->namespace_, host_of(key) + (after(host_of(key), "**") != NULL));
 }
 
 static const json_t *owners_of(struct kube *kube, const char *key)
@@ -207,7 +205,6 @@ static const char *wildcard_objection(struct kube *kube, const char *key, const 
     bool found = claim->is_incumbent;
     while (!found && (key = wider_key(kube, key)) != NULL) {
         const json_t *fact = owners_of(kube, key);
-        const json_t *item;
         KUBE_EACH(item, value_at(fact, "closed") == NULL ? value_at(fact, "claims") : NULL)
         {
             struct claim holder = claim_from_json(kube, key, item);
@@ -230,15 +227,12 @@ static const char *subdomain_objection(struct kube *kube, const char *key,
     if (!text_is(claim->kind, "Route") || !is_wildcard(key) || kube->options.shared_hosts) {
         return NULL;
     }
-    const char *id;
-    json_t *fact;
     json_t *facts = graph_facts(kube->graph, kube_printf(kube, "below %s", key));
-    json_object_foreach(facts, id, fact)
+    KUBE_EACH_MEMBER(id, fact, facts)
     {
-        struct claim holder = {.kind = kube_printf(kube, "%.*s", (int)strcspn(id, "/"), id),
+        struct claim holder = {.kind = kube_prefix(kube, id, strcspn(id, "/")),
                                .namespace_ = namespace_in(kube, id),
                                .created = text_at(fact, "created")};
-        const json_t *name;
         KUBE_EACH(name,
                   text_is(holder.namespace_, claim->namespace_) ? NULL : value_at(fact, "hosts"))
         {
@@ -256,10 +250,9 @@ void kube_announce_claim(const struct source *source, const char *key)
 {
     struct kube *kube = source->kube;
     if (kube->live && is_wildcard(key)) {
-        (void)graph_publish(kube->graph, kube_printf(kube, "domain %s", key));
+        (void)kube_publish(kube, "domain %s", key);
     } else if (kube->live && strstr(key, " /") != NULL && strchr(key, '.') != NULL) {
-        json_t *fact =
-            graph_publish(kube->graph, kube_printf(kube, "below %s", wider_key(kube, key)));
+        json_t *fact = kube_publish(kube, "below %s", wider_key(kube, key));
         kube_set_text(fact, "created", created_at(source));
         kube_append(fact, "hosts", json_string(host_of(key)));
     }
@@ -268,7 +261,7 @@ void kube_announce_claim(const struct source *source, const char *key)
 void kube_publish_owners(struct kube *kube, const char *key, json_t *owners, bool is_closed)
 {
     if (owners != NULL) {
-        json_t *fact = graph_publish(kube->graph, kube_printf(kube, "owners %s", key));
+        json_t *fact = kube_publish(kube, "owners %s", key);
         kube_set(fact, "claims", json_incref(owners));
         kube_set(fact, "closed", is_closed ? json_true() : NULL);
     }
@@ -282,7 +275,6 @@ bool kube_would_fall_to_stranger(struct kube *kube, const char *key, const json_
     while (!text_is(key, catch_all)) {
         key = text_or(wider_key(kube, key), catch_all);
         const json_t *claims = value_at(owners_of(kube, key), "claims");
-        const json_t *item;
         KUBE_EACH(item, claims)
         {
             const struct claim wider = claim_from_json(kube, key, item);
@@ -315,13 +307,13 @@ void kube_claim_for_listener(const struct source *owner, const json_t *listener)
                                 .binding = value_at(listener, "binding"),
                                 .is_listener = true,
                                 .is_waiting = value_at(listener, "faults.Programmed") != NULL,
-                                .is_idle = text_is(text_at(listener, "protocol"), "HTTP") &&
+                                .is_idle = text_at_is(listener, "protocol", "HTTP") &&
                                            value_at(listener, "covered") == NULL,
                                 .is_edited = is_edited(owner)};
     const char *key = kube_host_key(kube, table, text_at(listener, "host"));
     kube_append(graph_publish(kube->graph, key), "listeners", claim_to_json(&claim));
     if (is_wildcard(key)) {
-        (void)graph_publish(kube->graph, kube_printf(kube, "domain %s", key));
+        (void)kube_publish(kube, "domain %s", key);
     }
 }
 
@@ -331,8 +323,7 @@ static void add_source(struct claims *claims, struct source *source, const char 
         .kind = source->kind,
         .namespace_ = source->namespace_,
         .created = created_at(source),
-        .share = json_string_value(
-            json_object_get(value_at(source->object, "metadata.annotations"), SHARE_ANNOTATION)),
+        .share = json_string_value(kube_annotation_of(source->object, SHARE_ANNOTATION)),
         .source = source,
         .is_incumbent = kube_is_incumbent(source->kube, key, source->namespace_),
         .is_edited = is_edited(source),
@@ -375,7 +366,6 @@ static struct claims collect_claims(struct kube *kube, const json_t *host)
 {
     const char *key = text_at(host, "key");
     struct claims claims = {0};
-    const json_t *item;
     KUBE_EACH(item, value_at(host, "gateways.listeners"))
     {
         struct claim claim = claim_from_json(kube, key, item);
@@ -436,7 +426,7 @@ static const char *objection(struct kube *kube, const char *key, const struct cl
 static const char *owner_of_listener(struct kube *kube, const struct claim *claim)
 {
     const char *id = text_at(claim->binding, "id");
-    return kube_printf(kube, "%.*s", (int)(strrchr(id, '/') - id), id);
+    return kube_prefix(kube, id, strrchr(id, '/') - id);
 }
 
 /* A listener that allows the routes of the host's owner stays valid for those. */
@@ -446,7 +436,7 @@ static void refuse_listener(struct kube *kube, json_t *host, const struct claims
     const char *name = strrchr(text_at(claim->binding, "id"), '/') + 1;
     struct source owner = {.kube = kube, .id = owner_of_listener(kube, claim)};
     (void)kube_child(kube_child(host, "refused"), owner.id);
-    if (text_is(text_at(host, "name"), "*")) {
+    if (text_at_is(host, "name", "*")) {
         return;
     }
     if (admitted->count > 0) {
@@ -455,8 +445,7 @@ static void refuse_listener(struct kube *kube, json_t *host, const struct claims
             return;
         }
     }
-    (void)json_object_set_new(kube_child(kube_status_fact(&owner), "lostListeners"), name,
-                              json_string(reason));
+    put(kube_child(kube_status_fact(&owner), "lostListeners"), name, json_string(reason));
     kube_report_as(&owner, "HostAlreadyClaimed", KUBE_ERROR, NULL, "listener %s: %s", name, reason);
 }
 
@@ -464,9 +453,8 @@ static void refuse_listener(struct kube *kube, json_t *host, const struct claims
 static void note_parent(const struct claim *claim, const char *outcome, const char *reason)
 {
     if (claim->source != NULL && claim->binding != NULL) {
-        (void)json_object_set_new(kube_child(kube_status_fact(claim->source), outcome),
-                                  owner_of_listener(claim->source->kube, claim),
-                                  json_string(reason));
+        put(kube_child(kube_status_fact(claim->source), outcome),
+            owner_of_listener(claim->source->kube, claim), json_string(reason));
     }
 }
 
@@ -500,7 +488,7 @@ static void admit(struct kube *kube, json_t *host, struct claims *admitted,
         kube_append(host, "owners", claim_to_json(claim));
     }
     /* A listener without a hostname reserves no host, not even the catch-all. */
-    if (claim->is_listener && text_is(text_at(host, "name"), "*")) {
+    if (claim->is_listener && text_at_is(host, "name", "*")) {
         return;
     }
     if (admitted->count == 0) {

@@ -3,7 +3,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 #include "admin/import/kube/ingress/ingress.h"
-#include "admin/import/kube/kube_internal.h"
 
 #include "node/base/mem.h"
 #include "proto/validate/validate.h"
@@ -32,7 +31,6 @@ static const char *find_claim(struct kube *kube, const json_t *host, const json_
 {
     const char *key = claim_key(kube, host, spec);
     const json_t *tables = tables_of(kube, spec);
-    const json_t *table;
     KUBE_EACH(table, tables)
     {
         const json_t *claim =
@@ -84,14 +82,12 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
         return false;
     }
     if (kube->live && !text_is(namespace_, text_or(text_at(host, "namespace"), namespace_))) {
-        (void)json_object_set_new(value_at(route, "metadata.annotations"), KUBE_GUEST_ANNOTATION,
-                                  json_string("true"));
+        put(value_at(route, "metadata.annotations"), KUBE_GUEST_ANNOTATION, json_string("true"));
     }
     bool is_incumbent = kube_is_incumbent(kube, text_at(host, "key"), namespace_);
     if (text_is(source->kind, "Ingress")) {
-        (void)json_object_set_new(kube_child(kube_status_fact(source), "routes"),
-                                  kube_printf(kube, "Route/%s/%s", namespace_, name),
-                                  json_boolean(is_incumbent));
+        put(kube_child(kube_status_fact(source), "routes"),
+            kube_printf(kube, "Route/%s/%s", namespace_, name), json_boolean(is_incumbent));
     }
     /* A mistake in an edit must not give the host to another namespace. */
     if (text_is(namespace_, text_at(host, "namespace")) && is_incumbent) {
@@ -99,11 +95,9 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
     }
     kube_set(kube_tenant(source, host), "hasRoute", json_true());
     const json_t *tables = tables_of(kube, spec);
-    const json_t *table;
     KUBE_EACH(table, tables)
     {
-        (void)json_object_set_new(
-            kube_child(kube_child(host, "claims"), text_of(table)), key,
+        put(kube_child(kube_child(host, "claims"), text_of(table)), key,
             json_sprintf("%s %s/%s", source->kind, source->namespace_, source->name));
     }
     if (value_at(spec, "tls") != NULL) {
@@ -185,14 +179,8 @@ static void emit_denial(struct source *source, const json_t *at, json_t *host, c
 /* cert-manager gives its solvers an allow list of all addresses. */
 static bool allows_everyone(const json_t *networks)
 {
-    bool ipv4 = false, ipv6 = false;
-    const json_t *network;
-    KUBE_EACH(network, networks)
-    {
-        ipv4 |= text_is(text_of(network), "0.0.0.0/0");
-        ipv6 |= text_is(text_of(network), "::/0");
-    }
-    return networks == NULL || (ipv4 && ipv6);
+    return networks == NULL ||
+           (kube_contains(networks, "0.0.0.0/0") && kube_contains(networks, "::/0"));
 }
 
 static bool tests_client_address(const json_t *spec)
@@ -204,7 +192,7 @@ static bool tests_client_address(const json_t *spec)
 static bool restricts_access(const json_t *spec)
 {
     return tests_client_address(spec) || value_at(spec, "auth") != NULL ||
-           text_is(text_at(spec, "waf.mode"), "Block");
+           text_at_is(spec, "waf.mode", "Block");
 }
 
 void kube_emit_route(struct source *source, const json_t *at, json_t *host, json_t *spec)
@@ -233,9 +221,8 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
     }
     json_t *tenant = kube_tenant(source, host);
     /* The certificate that a solver obtains may be what the other Ingress lacks. */
-    bool is_host_blocked =
-        value_at(tenant, "blocked") != NULL &&
-        !(text_is(text_at(spec, "pathType"), "Exact") && ingress_is_challenge(spec));
+    bool is_host_blocked = value_at(tenant, "blocked") != NULL &&
+                           !(text_at_is(spec, "pathType", "Exact") && ingress_is_challenge(spec));
     if (is_host_blocked && !source->blocked) {
         kube_report_as(
             source, "Invalid", KUBE_ERROR, at,
@@ -260,6 +247,13 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
     }
 }
 
+void kube_add_edit(json_t *owner, const char *list, const char *action, const char *name,
+                   const char *value)
+{
+    kube_append(owner, list,
+                json_pack("{ss* ss ss*}", "action", action, "name", name, "value", value));
+}
+
 void kube_add_header(json_t *spec, const char *direction, const char *action, const char *name,
                      const char *value)
 {
@@ -270,8 +264,7 @@ void kube_add_header(json_t *spec, const char *direction, const char *action, co
             escaped[len++] = '%';
         }
     }
-    kube_append(kube_child(spec, "headers"), direction,
-                json_pack("{ss ss ss*}", "action", action, "name", name, "value", escaped));
+    kube_add_edit(kube_child(spec, "headers"), direction, action, name, escaped);
     mem_free(escaped);
 }
 

@@ -15,13 +15,12 @@ struct source kube_source(struct kube *kube, const char *id)
     const json_t *origin = json_object_get(kube->objects, id);
     struct source source = {.kube = kube,
                             .id = id,
-                            .kind = kube_printf(kube, "%.*s", (int)(first - id), id),
-                            .namespace_ =
-                                kube_printf(kube, "%.*s", (int)(second - first - 1), first + 1),
+                            .kind = kube_prefix(kube, id, first - id),
+                            .namespace_ = kube_prefix(kube, first + 1, second - first - 1),
                             .name = second + 1,
                             .object = kube_object(kube, id),
                             .file = text_at(origin, "file"),
-                            .order = (size_t)json_integer_value(value_at(origin, "order"))};
+                            .order = (size_t)integer_at(origin, "order")};
     json_t *annotations = value_at(source.object, "metadata.annotations");
     if (annotations != NULL && !json_is_object(annotations)) {
         kube_report(&source, KUBE_BLOCK, annotations, "annotations must be a mapping");
@@ -75,8 +74,9 @@ json_t *kube_merged_facts(struct kube *kube, const char *key)
 {
     json_t *merged = kube_keep(kube, json_object());
     json_t *facts = graph_facts(kube->graph, key);
-    for (void *at = json_object_iter(facts); at != NULL; at = json_object_iter_next(facts, at)) {
-        (void)json_object_update_recursive(merged, json_object_iter_value(at));
+    KUBE_EACH_MEMBER(id, fact, facts)
+    {
+        (void)json_object_update_recursive(merged, fact);
     }
     return merged;
 }
@@ -84,9 +84,8 @@ json_t *kube_merged_facts(struct kube *kube, const char *key)
 json_t *kube_status_fact(const struct source *source)
 {
     struct kube *kube = source->kube;
-    return kube->live && !source->quiet
-               ? graph_publish(kube->graph, kube_printf(kube, "status %s", source->id))
-               : kube_keep(kube, json_object());
+    return kube->live && !source->quiet ? kube_publish(kube, "status %s", source->id)
+                                        : kube_keep(kube, json_object());
 }
 
 json_t *kube_namespace_labels(const struct source *source)
@@ -148,13 +147,17 @@ bool kube_validate(struct source *source, json_t *document)
     struct import trial;
     import_init(&trial, NULL, NULL);
     bool valid = import_emit(&trial, (struct import_place){"", 0}, json_incref(document));
-    for (void *at = json_object_iter(trial.notes); at != NULL;
-         at = json_object_iter_next(trial.notes, at)) {
-        kube_report_as(source, "Invalid", KUBE_ERROR, NULL, "Skein %s",
-                       json_object_iter_key(at) + strlen(": error: "));
+    KUBE_EACH_MEMBER(note, unused, trial.notes)
+    {
+        kube_report_as(source, "Invalid", KUBE_ERROR, NULL, "Skein %s", note + strlen(": error: "));
     }
     import_deinit(&trial);
     return valid;
+}
+
+bool kube_try(struct source *source, const char *kind, const char *name, json_t *spec)
+{
+    return kube_validate(source, kube_document(source->kube, kind, source->namespace_, name, spec));
 }
 
 bool kube_emit(struct source *source, const json_t *at, json_t *document)
@@ -173,7 +176,7 @@ bool kube_emit(struct source *source, const json_t *at, json_t *document)
         return false;
     }
     if (*source->namespace_ != '\0') {
-        (void)graph_publish(kube->graph, kube_printf(kube, "namespace %s", source->namespace_));
+        (void)kube_publish(kube, "namespace %s", source->namespace_);
     }
     (void)json_array_append(kube->documents, document);
     return true;

@@ -48,7 +48,7 @@ void kube_set(json_t *object, const char *path, json_t *value)
     for (const char *dot; (dot = strchr(path, '.')) != NULL; path = dot + 1) {
         object = child(object, path, (size_t)(dot - path));
     }
-    (void)json_object_set_new(object, path, value);
+    put(object, path, value);
 }
 
 void kube_append(json_t *object, const char *path, json_t *value)
@@ -94,7 +94,6 @@ json_t *kube_split(const char *text, const char *separators)
 
 bool kube_contains(const json_t *array, const char *text)
 {
-    const json_t *item;
     KUBE_EACH(item, array)
     {
         if (text_is(text_of(item), text)) {
@@ -183,8 +182,8 @@ void kube_report_as(struct source *source, const char *reason, enum kube_outcome
     va_end(args);
     if (source->kube->live) {
         utf8_clean(text);
-        (void)json_object_set_new(kube_child(kube_status_fact(source), "problems"), text,
-                                  json_string(text_or(reason, reasons[outcome])));
+        put(kube_child(kube_status_fact(source), "problems"), text,
+            json_string(text_or(reason, reasons[outcome])));
         return;
     }
     import_note(source->kube->import, outcome == KUBE_NOTE ? IMPORT_NOTE : IMPORT_ERROR,
@@ -208,9 +207,7 @@ static void check_value(struct source *source, const char *name, json_t *value, 
                                            : "a single value");
         return;
     }
-    const char *key;
-    json_t *member;
-    json_object_foreach(value, key, member)
+    KUBE_EACH_MEMBER(key, member, value)
     {
         check_value(source, key, member, json_object_get(shape, key));
     }
@@ -227,7 +224,7 @@ const json_t *kube_constant(struct kube *kube, const char *yaml)
         struct err_info err = {0};
         int rc = yaml_parse_one(yaml, strlen(yaml), &parsed, NULL, &err);
         ASSERT(rc == RC_OK);
-        (void)json_object_set_new(kube->shapes, yaml, parsed);
+        put(kube->shapes, yaml, parsed);
     }
     return parsed;
 }

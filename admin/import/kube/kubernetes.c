@@ -101,12 +101,10 @@ json_t *kube_normalise(json_t *value)
     json_t *copy = json_is_object(value)  ? json_object()
                    : json_is_array(value) ? json_array()
                                           : scalar_text(value);
-    const char *key;
-    json_t *member;
-    json_object_foreach(value, key, member)
+    KUBE_EACH_MEMBER(key, member, value)
     {
         if (!json_is_null(member) && !text_is(key, "managedFields")) {
-            (void)json_object_set_new(copy, key, kube_normalise(member));
+            put(copy, key, kube_normalise(member));
         }
     }
     KUBE_EACH(member, value)
@@ -119,9 +117,7 @@ json_t *kube_normalise(json_t *value)
 static void record_lines(struct document_walk *walk, json_t *value, size_t line)
 {
     kube_set_line(walk->kube, value, line);
-    const char *key;
-    json_t *member;
-    json_object_foreach(value, key, member)
+    KUBE_EACH_MEMBER(key, member, value)
     {
         size_t member_line = line_of_key(walk, key, line);
         size_t mark = faults_enter_key(&walk->where, key);
@@ -150,8 +146,7 @@ static const struct known_kind *find_kind(const struct source *source)
     const char *version = text_at(source->object, "apiVersion");
     for (size_t i = 0; i < ARRAY_LEN(known_kinds); i++) {
         const char *prefix = known_kinds[i].version_prefix;
-        if (keyword_matches(source->kind, known_kinds[i].kind) &&
-            strncmp(version, prefix, strlen(prefix)) == 0) {
+        if (keyword_matches(source->kind, known_kinds[i].kind) && after(version, prefix) != NULL) {
             return &known_kinds[i];
         }
     }
@@ -160,7 +155,6 @@ static const struct known_kind *find_kind(const struct source *source)
 
 static void index_targets(struct source *policy, const json_t *target)
 {
-    const json_t *item;
     KUBE_EACH(item, target)
     {
         index_targets(policy, item);
@@ -168,7 +162,7 @@ static void index_targets(struct source *policy, const json_t *target)
     if (json_is_object(target)) {
         const char *key =
             kube_printf(policy->kube, "%s/%s", text_at(target, "kind"), text_at(target, "name"));
-        (void)json_object_set_new(policy->kube->targets, key, json_string(policy->kind));
+        put(policy->kube->targets, key, json_string(policy->kind));
     }
 }
 
@@ -222,14 +216,11 @@ static bool index_object(struct source *source)
     if (json_object_get(kube->objects, id) != NULL) {
         kube_report(source, KUBE_NOTE, NULL, "replaces an earlier object of the same name");
     }
-    (void)json_object_set_new(kube->objects, id,
-                              json_pack("{sO so sI}", "object", source->object, "file",
-                                        json_string_nocheck(source->file), "order",
-                                        (json_int_t)json_object_size(kube->objects)));
-    const json_t *annotations = value_at(source->object, "metadata.annotations");
-    if (text_is(
-            text_of(json_object_get(annotations, "ingressclass.kubernetes.io/is-default-class")),
-            "true")) {
+    put(kube->objects, id,
+        json_pack("{sO so sI}", "object", source->object, "file", json_string_nocheck(source->file),
+                  "order", (json_int_t)json_object_size(kube->objects)));
+    if (text_is(kube_annotation_text(source, "ingressclass.kubernetes.io/is-default-class"),
+                "true")) {
         /* An Ingress without a class finds it under the empty name. */
         (void)json_object_set(kube->objects, "IngressClass//", json_object_get(kube->objects, id));
     }
@@ -255,7 +246,6 @@ static bool add_object(struct kube *kube, const char *file, json_t *object)
     json_t *items = json_is_array(object) ? object : value_at(object, "items");
     if (json_is_array(items)) {
         bool complete = true;
-        json_t *item;
         KUBE_EACH(item, items)
         {
             inherit_kind(item, object);

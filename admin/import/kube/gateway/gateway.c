@@ -16,7 +16,7 @@ bool gateway_is_ip(const char *text)
 void gateway_class_task(struct kube *kube, const char *id)
 {
     struct source source = kube_source(kube, id);
-    if (!text_is(text_at(source.object, "spec.controllerName"), GATEWAY_CONTROLLER)) {
+    if (!text_at_is(source.object, "spec.controllerName", GATEWAY_CONTROLLER)) {
         return;
     }
     kube_set(kube_status_fact(&source), "ours", json_true());
@@ -59,12 +59,12 @@ const char *gateway_transport(const json_t *listener)
 
 bool gateway_is_udp(const json_t *listener)
 {
-    return text_is(text_at(listener, "protocol"), "UDP");
+    return text_at_is(listener, "protocol", "UDP");
 }
 
 bool gateway_is_layer4(const json_t *listener)
 {
-    return text_is(text_at(listener, "protocol"), "TCP") || gateway_is_udp(listener);
+    return text_at_is(listener, "protocol", "TCP") || gateway_is_udp(listener);
 }
 
 const char *gateway_port_id(struct kube *kube, const json_t *listener)
@@ -77,13 +77,13 @@ static bool terminates_tls(const json_t *given)
 {
     const char *protocol = text_at(given, "protocol");
     return text_is(protocol, "HTTPS") ||
-           (text_is(protocol, "TLS") && !text_is(text_at(given, "tls.mode"), "Passthrough"));
+           (text_is(protocol, "TLS") && !text_at_is(given, "tls.mode", "Passthrough"));
 }
 
 static const char *protocol_kinds(struct source *owner, const json_t *given, json_t *listener)
 {
     const char *protocol = text_at(given, "protocol");
-    bool passthrough = text_is(text_at(given, "tls.mode"), "Passthrough");
+    bool passthrough = text_at_is(given, "tls.mode", "Passthrough");
     if (text_is(protocol, "HTTP") || (text_is(protocol, "HTTPS") && !passthrough)) {
         return "HTTPRoute GRPCRoute";
     }
@@ -97,12 +97,10 @@ static const char *protocol_kinds(struct source *owner, const json_t *given, jso
 
 static void add_kinds(struct source *owner, const json_t *given, json_t *listener)
 {
-    json_t *supported =
-        kube_keep(owner->kube, kube_split(protocol_kinds(owner, given, listener), " "));
+    json_t *supported = kube_words(owner->kube, protocol_kinds(owner, given, listener), " ");
     const json_t *wanted = value_at(given, "allowedRoutes.kinds");
     kube_set(listener, "kinds",
              json_array_size(wanted) > 0 ? json_array() : json_incref(supported));
-    const json_t *entry;
     KUBE_EACH(entry, wanted)
     {
         const char *kind = text_at(entry, "kind");
@@ -146,7 +144,6 @@ static void add_secrets(struct source *owner, const json_t *refs, json_t *listen
                         "the mode Terminate requires certificateRefs");
     }
     kube_set(listener, "binding.secrets", json_array());
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         const char *id;
@@ -182,10 +179,9 @@ static void add_client_auth(struct source *owner, const struct source *gateway, 
     const json_t *own = value_at(given, "tls.frontendValidation"); /* before version 1.4 */
     const json_t *validation =
         own != NULL ? own : value_at(gateway->object, "spec.tls.frontend.default.validation");
-    const json_t *entry;
     KUBE_EACH(entry, value_at(gateway->object, "spec.tls.frontend.perPort"))
     {
-        if (text_is(text_at(entry, "port"), text_at(given, "port"))) {
+        if (text_at_is(entry, "port", text_at(given, "port"))) {
             validation = value_at(entry, "tls.validation");
         }
     }
@@ -199,7 +195,7 @@ static void add_client_auth(struct source *owner, const struct source *gateway, 
                         "no CA certificate for clients is usable");
         return;
     }
-    bool optional = text_is(text_at(validation, "mode"), "AllowInsecureFallback");
+    bool optional = text_at_is(validation, "mode", "AllowInsecureFallback");
     kube_set(listener, "binding.clientAuth",
              json_pack("{ss ss}", "policy", optional ? "Unverified" : "Required", "ca", ca));
 }
@@ -244,7 +240,6 @@ static json_t *draft_plan(struct source *owner, const struct source *gateway)
         gateway_disable(owner, plan, "Accepted", "Invalid", "it has more than 64 listeners");
         return plan;
     }
-    json_t *listener;
     KUBE_EACH(listener, listeners)
     {
         kube_append(plan, "listeners", new_listener(owner, gateway, listener));
@@ -259,7 +254,6 @@ static void request_addresses(struct source *gateway, json_t *plan)
         gateway_disable(gateway, plan, "Accepted", "Invalid", "it has more than 16 addresses");
         return;
     }
-    const json_t *entry;
     KUBE_EACH(entry, entries)
     {
         const char *value = text_at(entry, "value");
@@ -286,7 +280,7 @@ static bool is_ours(const struct source *gateway)
 {
     return gateway->object != NULL &&
            (!gateway->kube->live ||
-            text_is(text_at(class_of(gateway), "spec.controllerName"), GATEWAY_CONTROLLER));
+            text_at_is(class_of(gateway), "spec.controllerName", GATEWAY_CONTROLLER));
 }
 
 #define REFERENCE  "{group: x, kind: x, namespace: x, name: x}"
@@ -354,7 +348,7 @@ void gateway_set_task(struct kube *kube, const char *id)
         check_for_import(&set, set_shape, draft_plan(&set, &gateway));
         return;
     }
-    json_t *plan = graph_publish(kube->graph, kube_printf(kube, "plan %s", id));
+    json_t *plan = kube_publish(kube, "plan %s", id);
     const char *message =
         kube_printf(kube, "allowedListeners of %s does not select this namespace", gateway.id);
     kube_set_text(plan, "gateway", gateway.id);

@@ -62,12 +62,11 @@ struct address_book {
 static json_t *address_set(struct kube *kube, const json_t *list)
 {
     json_t *set = kube_keep(kube, json_object());
-    const json_t *item;
     KUBE_EACH(item, list)
     {
         const char *address = gateway_canonical_ip(kube, text_of(item));
         if (*address != '\0') {
-            (void)json_object_set_new(set, address, json_true());
+            put(set, address, json_true());
         }
     }
     return set;
@@ -76,7 +75,7 @@ static json_t *address_set(struct kube *kube, const json_t *list)
 static struct address_book open_book(const struct gateway_allotment *all)
 {
     struct kube *kube = all->kube;
-    const json_t *pool = kube_keep(kube, kube_split(text_or(kube->options.address_pool, ""), ","));
+    const json_t *pool = kube_words(kube, text_or(kube->options.address_pool, ""), ",");
     struct address_book book = {
         .all = all,
         .published = address_set(kube, graph_value(kube->graph, "addresses")),
@@ -110,7 +109,7 @@ static bool is_held_by(const struct address_book *book, const char *address,
 static void hold(const struct address_book *book, const char *address, const struct source *gateway)
 {
     if (json_object_get(book->holders, address) == NULL && is_offered(book, address)) {
-        (void)json_object_set_new(book->holders, address, json_string(gateway->namespace_));
+        put(book->holders, address, json_string(gateway->namespace_));
     }
 }
 
@@ -125,7 +124,6 @@ static void check_request(const struct address_book *book, struct source *gatewa
     json_t *requested = value_at(gateway->fact, "requested");
     const char *shared = NULL;
     bool has_own = false;
-    const json_t *item;
     KUBE_EACH(item, requested)
     {
         if (json_object_get(book->published, text_of(item)) != NULL) {
@@ -164,7 +162,7 @@ static json_t *shown_addresses(const struct source *gateway)
 static json_t *former_addresses(const struct address_book *book, const struct source *gateway)
 {
     const json_t *recorded = json_object_get(book->all->before, gateway->id);
-    return recorded != NULL ? kube_keep(gateway->kube, kube_split(text_of(recorded), " "))
+    return recorded != NULL ? kube_words(gateway->kube, text_of(recorded), " ")
                             : shown_addresses(gateway);
 }
 
@@ -176,7 +174,6 @@ static void reserve(const struct address_book *book, const struct source *gatewa
     json_t *candidates = former_addresses(book, gateway);
     (void)json_array_extend(candidates, value_at(gateway->fact, "requested"));
     const json_t *shown = evidence == SHOWN_IN_STATUS ? shown_addresses(gateway) : NULL;
-    const json_t *item;
     KUBE_EACH(item, candidates)
     {
         const json_t *holder =
@@ -196,7 +193,6 @@ static bool is_waiting(const struct source *gateway)
 static void grant_request(const struct address_book *book, struct source *gateway)
 {
     json_t *requested = value_at(gateway->fact, "requested");
-    const json_t *item;
     KUBE_EACH(item, requested)
     {
         if (json_object_get(book->holders, text_of(item)) != NULL &&
@@ -219,7 +215,6 @@ static void keep_former(const struct address_book *book, struct source *gateway)
 {
     bool faulty = value_at(gateway->fact, "faults.Programmed") != NULL;
     const json_t *former = former_addresses(book, gateway);
-    const json_t *item;
     KUBE_EACH(item, former)
     {
         if (is_held_by(book, text_of(item), gateway) &&
@@ -251,15 +246,13 @@ static void record(const struct address_book *book, struct source *gateway)
     json_t *holdings = kube_child(gateway->fact, "holdings");
     const json_t *own =
         value_at(gateway->fact, "usesNodes") == NULL ? value_at(gateway->fact, "addresses") : NULL;
-    const json_t *item;
     KUBE_EACH(item, own)
     {
         const char *earlier = text_of(json_object_get(holdings, gateway->id));
-        (void)json_object_set_new(
-            holdings, gateway->id,
+        put(holdings, gateway->id,
             json_sprintf("%s%s%s", earlier, item_at > 0 ? " " : "", text_of(item)));
-        (void)json_object_set_new(holdings, kube_printf(kube, "address %s", text_of(item)),
-                                  json_string(gateway->namespace_));
+        put(holdings, kube_printf(kube, "address %s", text_of(item)),
+            json_string(gateway->namespace_));
     }
     (void)json_object_update(book->all->now, holdings);
 }

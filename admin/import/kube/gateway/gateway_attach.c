@@ -17,8 +17,8 @@ struct parent {
 
 const char *gateway_host(struct kube *kube, const char *hostname)
 {
-    return strncmp(hostname, "*.", 2) == 0 ? kube_printf(kube, "*%s", hostname)
-                                           : text_or(hostname, "*");
+    return after(hostname, "*.") != NULL ? kube_printf(kube, "*%s", hostname)
+                                         : text_or(hostname, "*");
 }
 
 /* a.b.test gives **.b.test, then **.test, then *, then NULL. */
@@ -58,9 +58,7 @@ bool gateway_allows(const struct source *source, const char *owner, const json_t
     }
     const json_t *labels = kube_namespace_labels(source);
     bool matches = json_is_object(value_at(rule, "selector"));
-    const char *key;
-    json_t *item;
-    json_object_foreach(value_at(rule, "selector.matchLabels"), key, item)
+    KUBE_EACH_MEMBER(key, item, value_at(rule, "selector.matchLabels"))
     {
         matches &= json_equal(item, json_object_get(labels, key)) != 0;
     }
@@ -77,7 +75,7 @@ static void check_merge(struct source *source, const struct parent *parent, cons
     json_t *first = kube_child(source->kube->emitted, kube_printf(source->kube, "table %s", table));
     const char *gateway = text_at(parent->plan, "gateway");
     kube_set_text(first, "id", text_or(text_at(first, "id"), gateway));
-    if (!text_is(text_at(first, "id"), gateway)) {
+    if (!text_at_is(first, "id", gateway)) {
         kube_report(source, KUBE_BLOCK, parent->ref,
                     "%s and %s would share the same listeners; give them spec.addresses, or import "
                     "them separately",
@@ -91,7 +89,7 @@ static void join(struct source *source, const struct parent *parent, const json_
     struct kube *kube = source->kube;
     if (value_at(listener, "faults.Programmed") != NULL) {
         /* A route keeps the host that it had while the listener's Secret is missing. */
-        if (kube->live && text_is(text_at(listener, "table"), "https") &&
+        if (kube->live && text_at_is(listener, "table", "https") &&
             value_at(listener, "faults.Conflicted") == NULL) {
             json_t *fact = kube_join_host(source, "https", host);
             (void)kube_child(fact, "tables");
@@ -123,8 +121,7 @@ static void join(struct source *source, const struct parent *parent, const json_
     /* Several Gateways can share a table, and the Policies of all of them apply. */
     (void)json_object_set(kube_child(kube_child(joined, "listeners"), table), id, gateway);
     if (*host == '*' && gateway_is_http(source)) {
-        json_t *fact = graph_publish(
-            kube->graph, kube_printf(kube, "wildcard %s %s", text_at(binding, "id"), host));
+        json_t *fact = kube_publish(kube, "wildcard %s %s", text_at(binding, "id"), host);
         kube_set(fact, "blocked", source->blocked ? json_true() : NULL);
     }
 }
@@ -150,7 +147,7 @@ static enum attachment attach(struct source *source, const struct parent *parent
         const char *host = gateway_host(kube, text_of(json_array_get(hostnames, i)));
         if (gateway_covers(pattern, host) || gateway_covers(host, pattern)) {
             join(source, parent, listener, gateway_covers(pattern, host) ? host : pattern);
-            (void)graph_publish(kube->graph, kube_printf(kube, "attached %s/%s", parent->id, name));
+            (void)kube_publish(kube, "attached %s/%s", parent->id, name);
             result = ATTACHED;
             if (value_at(listener, "binding.secrets") != NULL) {
                 source->binding = value_at(listener, "binding"); /* for gateway_check_backend */
@@ -177,7 +174,6 @@ static json_t *status_ref(const struct parent *parent)
 static void deny_orphan(struct source *source, const struct parent *parent)
 {
     kube_report(source, KUBE_BLOCK, parent->ref, "the input has no %s", parent->id);
-    const json_t *hostname;
     KUBE_EACH(hostname, value_at(source->object, "spec.hostnames"))
     {
         json_t *fact =
@@ -217,7 +213,6 @@ static void attach_parent(struct source *source, const struct parent *parent, js
         gateway_check_policy(source, parent->kind, name);
     }
     enum attachment best = NO_LISTENER;
-    const json_t *listener;
     KUBE_EACH(listener, value_at(parent->plan, "listeners"))
     {
         enum attachment result = attach(source, parent, listener);
@@ -240,7 +235,6 @@ static void attach_parent(struct source *source, const struct parent *parent, js
 /* part is a rule or one of its backendRefs. */
 static void check_references(struct source *source, const json_t *part, json_t *ancestors)
 {
-    const json_t *item;
     KUBE_EACH(item, value_at(part, "backendRefs"))
     {
         gateway_check_backend(source, item, ancestors);
@@ -283,7 +277,6 @@ void gateway_route_task(struct kube *kube, const char *id)
         return;
     }
     json_t *ancestors = NULL;
-    const json_t *item;
     KUBE_EACH(item, refs)
     {
         struct parent parent = {.ref = item,
@@ -292,7 +285,7 @@ void gateway_route_task(struct kube *kube, const char *id)
                                     text_or(text_at(item, "namespace"), source.namespace_)};
         parent.id =
             kube_printf(kube, "%s/%s/%s", parent.kind, parent.namespace_, text_at(item, "name"));
-        if (value_at(item, "group") == NULL || text_is(text_at(item, "group"), GATEWAY_GROUP)) {
+        if (value_at(item, "group") == NULL || text_at_is(item, "group", GATEWAY_GROUP)) {
             parent.plan = gateway_plan(kube, parent.id);
         }
         if (parent.plan != NULL && ancestors == NULL) {

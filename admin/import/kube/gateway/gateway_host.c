@@ -7,7 +7,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
 
 #include <stdlib.h>
@@ -64,7 +63,6 @@ static json_t *base_spec(struct source *source, const json_t *host, const char *
 /* The Gateway API requires an error response for the requests of an unresolved filter. */
 static bool has_extension(const json_t *rule)
 {
-    const json_t *filter;
     KUBE_EACH(filter, value_at(rule, "filters"))
     {
         if (value_at(filter, "extensionRef") != NULL || value_at(filter, "externalAuth") != NULL) {
@@ -87,7 +85,6 @@ static void add_rules(struct source *source, json_t *host, const char *table, co
     if (source->policy == NULL) {
         source->policy = kube_keep(source->kube, json_object());
     }
-    json_t *rule;
     KUBE_EACH(rule, rules)
     {
         json_t *spec = json_deep_copy(base);
@@ -162,21 +159,20 @@ static struct ranked rank_rule(struct kube *kube, const json_t *rule, size_t ord
     json_t *spec = value_at(rule, "spec");
     const char *path = text_at(spec, "path");
     struct ranked ranked = {.spec = spec, .path = path, .order = order};
-    if (text_is(text_at(spec, "pathType"), "Regex")) {
+    if (text_at_is(spec, "pathType", "Regex")) {
         /* A gRPC method of any service ranks just above the prefix /. */
-        ranked.demoted = strncmp(path, GRPC_ANY_SERVICE, strlen(GRPC_ANY_SERVICE)) == 0;
+        ranked.demoted = after(path, GRPC_ANY_SERVICE) != NULL;
         ranked.base = ranked.demoted ? 0 : PATH_RANKS - 2;
         ranked.path = "[]";
         ranked.conditions = strlen(path) << 24;
     } else if (value_at(spec, "pathType") != NULL) {
         ranked.base = PATH_RANKS - 1;
     } else {
-        const json_t *segments = kube_keep(kube, kube_split(path, "/"));
+        const json_t *segments = kube_words(kube, path, "/");
         ranked.base = MIN(json_array_size(segments), (size_t)PATH_RANKS - 3);
         ranked.path = kube_dump(kube, segments);
     }
-    ranked.base = ((size_t)json_integer_value(value_at(rule, "rank")) * PATH_RANKS + ranked.base) *
-                  MATCH_RANKS;
+    ranked.base = ((size_t)integer_at(rule, "rank") * PATH_RANKS + ranked.base) * MATCH_RANKS;
     ranked.conditions += (json_array_size(value_at(spec, "match.methods")) << 16) +
                          (json_array_size(value_at(spec, "match.headers")) << 8) +
                          json_array_size(value_at(spec, "match.query"));
@@ -207,8 +203,7 @@ static void set_priorities(struct kube *kube, const json_t *rules)
         ranked[i] = rank_rule(kube, json_array_get(rules, i), i);
     }
     qsort(ranked, count, sizeof(*ranked), compare_ranks);
-    bool needed =
-        json_integer_value(value_at(json_array_get(rules, count - 1), "rank")) < HOST_RANKS - 1;
+    bool needed = integer_at(json_array_get(rules, count - 1), "rank") < HOST_RANKS - 1;
     for (size_t i = 1; i < count; i++) {
         needed |= ranked[i].demoted;
         needed |= compare_paths(&ranked[i - 1], &ranked[i]) == 0 && ranked[i].conditions > 0 &&
@@ -229,11 +224,9 @@ void gateway_survey(struct kube *kube, json_t *host)
 {
     size_t count = kube->source_count;
     bool mixed = false;
-    const char *table;
-    json_t *item;
     for (size_t i = 0; i < count; i++) {
         mixed |= !gateway_is_http(&kube->sources[i]);
-        json_object_foreach(value_at(kube->sources[i].fact, "tables"), table, item)
+        KUBE_EACH_MEMBER(table, item, value_at(kube->sources[i].fact, "tables"))
         {
             add_rules(&kube->sources[i], host, table, item, HOST_RANKS - 1);
         }
@@ -243,7 +236,7 @@ void gateway_survey(struct kube *kube, json_t *host)
     }
     json_t *seen = kube_child(host, "listeners");
     for (size_t i = 0; i < count; i++) {
-        json_object_foreach(value_at(kube->sources[i].fact, "tables"), table, item)
+        KUBE_EACH_MEMBER(table, item, value_at(kube->sources[i].fact, "tables"))
         {
             if (json_object_get(seen, text_at(item, "id")) == NULL) {
                 (void)kube_child(seen, text_at(item, "id"));
@@ -251,7 +244,7 @@ void gateway_survey(struct kube *kube, json_t *host)
             }
         }
     }
-    json_object_foreach(value_at(host, "rules"), table, item)
+    KUBE_EACH_MEMBER(table, item, value_at(host, "rules"))
     {
         set_priorities(kube, item);
     }
@@ -272,8 +265,7 @@ static bool merge_schemes(struct kube *kube, const json_t *host, const json_t *p
 {
     if (secure == NULL || value_at(secure, "tls.clientAuth") != NULL ||
         !has_same_backends(kube, plain, secure) ||
-        json_integer_value(value_at(plain, "priority")) !=
-            json_integer_value(value_at(secure, "priority")) ||
+        integer_at(plain, "priority") != integer_at(secure, "priority") ||
         kube_is_claimed(kube, host, plain) || kube_is_claimed(kube, host, secure) ||
         value_at(host, "passesTls") != NULL) {
         return false;
@@ -286,7 +278,6 @@ static bool merge_schemes(struct kube *kube, const json_t *host, const json_t *p
 void gateway_translate(struct source *source, json_t *host)
 {
     const json_t *secure = value_at(source->policy, "https");
-    json_t *rule;
     KUBE_EACH(rule, value_at(source->policy, "http"))
     {
         if (json_equal(value_at(rule, "attachments"),
@@ -296,9 +287,9 @@ void gateway_translate(struct source *source, json_t *host)
             (void)json_object_del(rule, "spec");
         }
     }
-    for (void *at = json_object_iter(source->policy); at != NULL;
-         at = json_object_iter_next(source->policy, at)) {
-        KUBE_EACH(rule, json_object_iter_value(at))
+    KUBE_EACH_MEMBER(table, rules, source->policy)
+    {
+        KUBE_EACH(rule, rules)
         {
             source->blocked = json_is_true(value_at(rule, "blocked"));
             source->attachments = value_at(rule, "attachments");

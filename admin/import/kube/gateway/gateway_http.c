@@ -56,7 +56,6 @@ static const json_t *or_default(struct kube *kube, const json_t *list)
 
 static void add_conditions(const json_t *conditions, const char *path, json_t *spec)
 {
-    const json_t *condition;
     KUBE_EACH(condition, conditions)
     {
         const char *type = text_or(text_at(condition, "type"), "Exact");
@@ -71,7 +70,7 @@ static void add_grpc_match(struct kube *kube, const json_t *match, json_t *spec)
 {
     const char *service = text_at(match, "method.service");
     const char *method = text_at(match, "method.method");
-    if (text_is(text_at(match, "method.type"), "RegularExpression") ||
+    if (text_at_is(match, "method.type", "RegularExpression") ||
         (*service == '\0' && *method != '\0')) {
         kube_set_text(spec, "pathType", "Regex");
         kube_set_text(spec, "path",
@@ -103,7 +102,6 @@ static void add_match(const json_t *match, json_t *spec)
 
 static void add_headers(const json_t *modifier, const char *direction, json_t *spec)
 {
-    const json_t *item;
     KUBE_EACH(item, value_at(modifier, "remove"))
     {
         kube_add_header(spec, direction, "Delete", text_of(item), NULL);
@@ -176,7 +174,7 @@ static void add_cors_list(const json_t *filter, const char *name, const char *sa
 static const char *cors_origin(struct kube *kube, const char *origin)
 {
     if (draft_is_listed(origin, "https://*:443 http://*:80")) {
-        origin = kube_printf(kube, "%.*s", (int)(strrchr(origin, ':') - origin), origin);
+        origin = kube_prefix(kube, origin, strrchr(origin, ':') - origin);
     }
     const char *star = strstr(origin, "://*");
     return star != NULL ? kube_printf(kube, "%.*s://*%s", (int)(star - origin), origin, star + 3)
@@ -188,11 +186,10 @@ static void add_cors(struct source *source, const json_t *filter, json_t *spec)
     if (json_array_size(value_at(filter, "allowOrigins")) == 0) {
         return;
     }
-    bool credentials = text_is(text_at(filter, "allowCredentials"), "true");
+    bool credentials = text_at_is(filter, "allowCredentials", "true");
     const char *all = credentials ? "**" : "*"; /* browsers refuse a star with credentials */
     json_t *cors = json_pack("{sb so}", "allowCredentials", credentials, "maxAge",
                              json_sprintf("%ss", text_or(text_at(filter, "maxAge"), "5")));
-    const json_t *item;
     KUBE_EACH(item, value_at(filter, "allowOrigins"))
     {
         const char *origin = text_of(item);
@@ -239,7 +236,7 @@ static uint64_t read_duration(struct source *source, const json_t *rule, const c
         len += strcspn(text + len, "0123456789");
         struct err_info err = {0};
         uint64_t ms = 0;
-        if (duration_parse(kube_printf(source->kube, "%.*s", (int)len, text), &ms, &err) != RC_OK) {
+        if (duration_parse(kube_prefix(source->kube, text, len), &ms, &err) != RC_OK) {
             kube_report(source, KUBE_BLOCK, value, "%s: %s", path, err.text);
             return 0;
         }
@@ -278,7 +275,6 @@ static uint64_t add_retry(struct source *source, const json_t *rule, uint64_t at
     json_t *retries =
         json_pack("{sI s[ss]}", "attempts", (json_int_t)attempts, "on", "ConnectFailure", "Reset");
     set_duration(retries, "backoff", MAX(backoff_ms, UINT64_C(1)));
-    const json_t *code;
     KUBE_EACH(code, value_at(retry, "codes"))
     {
         if (code_at == RETRY_CODES_MAX) {
@@ -343,7 +339,7 @@ static void add_session(struct source *source, const json_t *rule, size_t index,
     if (lifetime_ms == 0) {
         return;
     }
-    if (is_cookie && text_is(text_at(session, "cookieConfig.lifetimeType"), "Permanent")) {
+    if (is_cookie && text_at_is(session, "cookieConfig.lifetimeType", "Permanent")) {
         lifetime_ms = MAX(lifetime_ms, UINT64_C(1000));
         set_duration(spec, "sticky.maxAge", MIN(lifetime_ms, 400 * DAY_MS));
     } else {
@@ -355,7 +351,6 @@ static void add_session(struct source *source, const json_t *rule, size_t index,
 
 static bool has_filter(const json_t *ref, const json_t *filter)
 {
-    const json_t *item;
     KUBE_EACH(item, value_at(ref, "filters"))
     {
         if (json_equal(item, filter)) {
@@ -367,7 +362,6 @@ static bool has_filter(const json_t *ref, const json_t *filter)
 
 static bool is_shared(const json_t *refs, const json_t *filter)
 {
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         if (!has_filter(ref, filter)) {
@@ -383,12 +377,10 @@ static json_t *add_backend_filters(struct source *source, const char *home, cons
                                    json_t *spec)
 {
     json_t *edits = kube_keep(source->kube, json_array());
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         json_t *own = json_object();
         (void)json_array_append_new(edits, own);
-        const json_t *filter;
         KUBE_EACH(filter, value_at(ref, "filters"))
         {
             const char *type = text_at(filter, "type");
@@ -396,8 +388,7 @@ static json_t *add_backend_filters(struct source *source, const char *home, cons
                 if (ref_at == 0) {
                     add_filter(source, home, filter, spec);
                 }
-            } else if (text_is(type, "RequestRedirect") || text_is(type, "RequestMirror") ||
-                       text_is(type, "CORS")) {
+            } else if (among(type, "RequestRedirect RequestMirror CORS")) {
                 kube_report(source, KUBE_BLOCK, filter,
                             "all backendRefs of a rule must have the same %s filter", type);
             } else {
@@ -416,7 +407,6 @@ static json_t *http_action(struct source *source, const char *home, const json_t
 {
     json_t *spec = kube_defaults(source->kube, source->kind);
     const json_t *refs = value_at(rule, "backendRefs");
-    const json_t *filter;
     KUBE_EACH(filter, value_at(rule, "filters"))
     {
         add_filter(source, home, filter, spec);
@@ -439,7 +429,6 @@ static json_t *http_action(struct source *source, const char *home, const json_t
 static json_t *stream_rule(struct source source, const char *home, const json_t *rules)
 {
     json_t *refs = kube_keep(source.kube, json_array());
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         (void)json_array_extend(refs, value_at(rule, "backendRefs"));
@@ -471,14 +460,12 @@ json_t *gateway_rules(const struct source *source, const char *home)
         (void)json_array_append_new(result, stream_rule(*source, home, rules));
         return result;
     }
-    json_t *rule;
     KUBE_EACH(rule, rules)
     {
         struct source scope = *source; /* an error in one rule does not deny the others */
         scope.attachments = kube_find_policies(source, text_at(rule, "name"));
         json_t *action = http_action(&scope, home, rule, rule_at);
         const json_t *matches = or_default(kube, value_at(rule, "matches"));
-        const json_t *match;
         KUBE_EACH(match, matches)
         {
             json_t *spec = json_object();

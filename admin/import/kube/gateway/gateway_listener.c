@@ -15,7 +15,7 @@ enum priority { OWNS_THE_ADDRESS, LISTED_BEFORE, FIRST_IN_ORDER };
 
 static bool has_own_listener(const json_t *listener)
 {
-    return strncmp(text_at(listener, "group"), "listener ", strlen("listener ")) == 0;
+    return after(text_at(listener, "group"), "listener ") != NULL;
 }
 
 static const char *certificates_key(struct kube *kube, const json_t *listener)
@@ -36,7 +36,7 @@ static void choose_namespace(const struct gateway_allotment *all, const struct s
                             text_is(text_of(json_object_get(all->before, key)), owner->namespace_),
                         [FIRST_IN_ORDER] = true};
     if (qualifies[priority] && json_object_get(all->now, key) == NULL) {
-        (void)json_object_set_new(all->now, key, json_string(owner->namespace_));
+        put(all->now, key, json_string(owner->namespace_));
     }
 }
 
@@ -45,7 +45,6 @@ static bool list_certificates(const struct source *owner, const json_t *secrets,
 {
     json_t *listed = kube_child(request, "certificates");
     size_t count = json_object_size(listed);
-    const json_t *secret;
     KUBE_EACH(secret, secrets)
     {
         count += json_object_get(listed, text_of(secret)) == NULL;
@@ -55,7 +54,7 @@ static bool list_certificates(const struct source *owner, const json_t *secrets,
     }
     KUBE_EACH(secret, secrets)
     {
-        (void)json_object_set_new(listed, text_of(secret), json_string(owner->id));
+        put(listed, text_of(secret), json_string(owner->id));
     }
     return true;
 }
@@ -91,7 +90,6 @@ static void request_listener(const struct gateway_allotment *all, const struct s
 
 void gateway_request_listeners(const struct gateway_allotment *all)
 {
-    json_t *listener;
     for (enum priority priority = OWNS_THE_ADDRESS; priority <= FIRST_IN_ORDER; priority++) {
         for (size_t i = 0; i < all->count; i++) {
             KUBE_EACH(listener, value_at(all->owners[i].fact, "listeners"))
@@ -119,7 +117,7 @@ static bool secret_covers(struct kube *kube, const char *id, const char *host)
     struct err_info err = {0};
     struct tls_cert *certificate = NULL;
     bool covers = tls_cert_read(&pair, 1, &certificate, &err) == RC_OK &&
-                  tls_cert_covers(certificate, host + (strncmp(host, "**", 2) == 0));
+                  tls_cert_covers(certificate, host + (after(host, "**") != NULL));
     tls_cert_unref(certificate);
     return covers;
 }
@@ -131,24 +129,24 @@ json_t *gateway_binding(struct kube *kube, const json_t *listener, const char *h
         return binding;
     }
     const json_t *secrets = value_at(binding, "secrets");
-    json_t *secret;
+    json_t *chosen = json_array_get(secrets, 0);
     KUBE_EACH(secret, secrets)
     {
         if (secret_covers(kube, text_of(secret), host)) {
+            chosen = secret;
             break;
         }
     }
     binding = kube_keep(kube, json_copy(binding));
-    kube_set(binding, "secrets",
-             json_pack("[O]", secret != NULL ? secret : json_array_get(secrets, 0)));
+    kube_set(binding, "secrets", json_pack("[O]", chosen));
     return binding;
 }
 
 void gateway_record_holdings(struct kube *kube, json_t *document, const json_t *holdings)
 {
     if (kube->live) {
-        (void)json_object_set_new(value_at(document, "metadata.annotations"),
-                                  KUBE_HOLDINGS_ANNOTATION, json_string(kube_dump(kube, holdings)));
+        put(value_at(document, "metadata.annotations"), KUBE_HOLDINGS_ANNOTATION,
+            json_string(kube_dump(kube, holdings)));
     }
 }
 

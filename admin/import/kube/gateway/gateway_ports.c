@@ -4,7 +4,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
 
 #include <stdlib.h>
@@ -64,7 +63,6 @@ static struct socket socket_of(const struct source *owner, const json_t *gateway
     } else {
         (void)json_array_append_new(socket.keys, json_sprintf("port %s", socket.port_id));
     }
-    const json_t *address;
     KUBE_EACH(address, socket.addresses)
     {
         (void)json_array_append_new(socket.keys,
@@ -86,7 +84,7 @@ static bool overlaps(const struct ports *ports, const struct socket *socket)
     }
     const char *shared = text_of(
         json_object_get(ports->users, kube_printf(ports->all->kube, "port %s", socket->port_id)));
-    return *shared != '\0' && (socket->is_exclusive || strncmp(shared, "Tcp", strlen("Tcp")) == 0);
+    return *shared != '\0' && (socket->is_exclusive || after(shared, "Tcp") != NULL);
 }
 
 /*
@@ -120,7 +118,6 @@ static const char *find_obstacle(const struct ports *ports, const struct source 
                                     : kube_printf(kube, "port %s is in use for %s", socket->port,
                                                   text_is(socket->port, "80") ? "Http" : "Https");
     }
-    const json_t *key;
     KUBE_EACH(key, socket->keys)
     {
         const char *user =
@@ -158,11 +155,10 @@ static void take(const struct ports *ports, const struct source *owner, const js
     }
     json_t *holdings = json_object();
     (void)json_object_update(holdings, value_at(gateway, "holdings"));
-    const json_t *key;
     KUBE_EACH(key, socket->keys)
     {
-        (void)json_object_set_new(ports->users, text_of(key), json_string(socket->user));
-        (void)json_object_set_new(holdings, text_of(key), json_string(socket->use));
+        put(ports->users, text_of(key), json_string(socket->user));
+        put(holdings, text_of(key), json_string(socket->use));
     }
     (void)json_object_update(ports->all->now, holdings);
     if (socket->addresses != NULL) {
@@ -188,7 +184,6 @@ static void take(const struct ports *ports, const struct source *owner, const js
 
 static bool was_held(const struct ports *ports, const struct socket *socket)
 {
-    const json_t *key;
     KUBE_EACH(key, socket->keys)
     {
         if (text_is(text_of(json_object_get(ports->all->before, text_of(key))), socket->use)) {
@@ -206,8 +201,8 @@ static bool is_shown_as_programmed(const struct source *owner, const json_t *lis
     const json_t *entry =
         kube_find_entry(value_at(observed, "status.listeners"), "name", text_at(listener, "name"));
     const json_t *condition = kube_find_entry(value_at(entry, "conditions"), "type", "Programmed");
-    return text_is(text_at(condition, "status"), "True") &&
-           json_integer_value(value_at(condition, "observedGeneration")) ==
+    return text_at_is(condition, "status", "True") &&
+           integer_at(condition, "observedGeneration") ==
                strtoll(text_at(owner->object, "metadata.generation"), NULL, 10);
 }
 
@@ -224,12 +219,11 @@ static void offer_port(const struct ports *ports, struct source *owner, json_t *
     }
     const json_t *gateway = json_object_get(ports->all->plans, text_at(owner->fact, "gateway"));
     struct socket socket = socket_of(owner, gateway, listener);
-    bool may_open =
-        socket.addresses != NULL
-            ? !text_is(text_at(listener, "faults.Conflicted.reason"), "ProtocolConflict")
-            : value_at(owner->fact, "faults.Programmed") == NULL &&
-                  (value_at(listener, "faults.Accepted") == NULL ||
-                   value_at(listener, "covered") != NULL);
+    bool may_open = socket.addresses != NULL
+                        ? !text_at_is(listener, "faults.Conflicted.reason", "ProtocolConflict")
+                        : value_at(owner->fact, "faults.Programmed") == NULL &&
+                              (value_at(listener, "faults.Accepted") == NULL ||
+                               value_at(listener, "covered") != NULL);
     if (socket.addresses == NULL && is_node_port(&socket)) {
         evidence = NO_EVIDENCE;
     }
@@ -257,16 +251,14 @@ static void assign_ports(const struct gateway_allotment *all)
     struct ports ports = {all, kube_keep(kube, json_object()), kube_keep(kube, json_object()),
                           kube_keep(kube, json_object()), kube_keep(kube, json_object())};
     json_t *reserved = kube_merged_facts(kube, "class ports");
-    for (void *at = json_object_iter(reserved); at != NULL;
-         at = json_object_iter_next(reserved, at)) {
-        const char *user = text_of(json_object_iter_value(at));
-        (void)json_object_set_new(ports.users,
-                                  kube_printf(kube, "port %s", json_object_iter_key(at)),
-                                  json_string(strchr(user, '-') != NULL ? user : "IngressClass"));
+    KUBE_EACH_MEMBER(port, reservation, reserved)
+    {
+        const char *user = text_of(reservation);
+        put(ports.users, kube_printf(kube, "port %s", port),
+            json_string(strchr(user, '-') != NULL ? user : "IngressClass"));
     }
     for (enum gateway_evidence evidence = HELD_BEFORE; evidence <= NO_EVIDENCE; evidence++) {
         for (size_t i = 0; i < all->count; i++) {
-            json_t *listener;
             KUBE_EACH(listener, value_at(all->owners[i].fact, "listeners"))
             {
                 offer_port(&ports, &all->owners[i], listener, evidence);
@@ -296,7 +288,7 @@ static void reserve_host(const struct source *owner, const json_t *listener)
     }
     const char *key = kube_host_key(kube, table, host);
     (void)graph_publish(kube->graph, key);
-    json_t *reserved = graph_publish(kube->graph, kube_printf(kube, "reserved %s", key));
+    json_t *reserved = kube_publish(kube, "reserved %s", key);
     if (value_at(reserved, table) == NULL) {
         kube_set(reserved, table,
                  json_pack("{ss sO}", "gateway", owner->id, "binding",
@@ -341,15 +333,13 @@ void gateway_ports_task(struct kube *kube, const char *key)
     gateway_request_listeners(&all);
     for (size_t i = 0; i < all.count; i++) {
         struct source *owner = &all.owners[i];
-        json_t *listener;
         KUBE_EACH(listener, value_at(owner->fact, "listeners"))
         {
             reserve_host(owner, listener);
             kube_claim_for_listener(owner, listener);
         }
         (void)json_object_del(owner->fact, "holdings");
-        (void)json_object_update(
-            graph_publish(kube->graph, kube_printf(kube, "plan %s", owner->id)), owner->fact);
+        (void)json_object_update(kube_publish(kube, "plan %s", owner->id), owner->fact);
     }
     mem_free(all.owners);
 }

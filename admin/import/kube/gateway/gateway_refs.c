@@ -3,7 +3,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
 
 enum { GATEWAY_WEIGHT_MAX = 1000000 };
@@ -16,14 +15,12 @@ bool gateway_is_kind(const json_t *ref, const char *kind)
 void gateway_grant_task(struct kube *kube, const char *id)
 {
     struct source grant = kube_source(kube, id);
-    const json_t *from;
     KUBE_EACH(from, value_at(grant.object, "spec.from"))
     {
         const char *group = text_at_is(from, "kind", "Policy") ? "skein.dev" : GATEWAY_GROUP;
         if (value_at(from, "group") == NULL || text_at_is(from, "group", group)) {
-            (void)graph_publish(kube->graph,
-                                kube_printf(kube, "grants %s %s/%s", grant.namespace_,
-                                            text_at(from, "kind"), text_at(from, "namespace")));
+            (void)kube_publish(kube, "grants %s %s/%s", grant.namespace_, text_at(from, "kind"),
+                               text_at(from, "namespace"));
         }
     }
 }
@@ -37,13 +34,12 @@ bool gateway_is_granted(const struct source *source, const char *kind, const jso
     }
     json_t *grants = graph_facts(kube->graph, kube_printf(kube, "grants %s %s/%s", namespace_,
                                                           source->kind, source->namespace_));
-    for (void *at = json_object_iter(grants); at != NULL; at = json_object_iter_next(grants, at)) {
-        const json_t *to;
-        KUBE_EACH(to, value_at(kube_object(kube, json_object_iter_key(at)), "spec.to"))
+    KUBE_EACH_MEMBER(id, grant, grants)
+    {
+        KUBE_EACH(to, value_at(kube_object(kube, id), "spec.to"))
         {
             if (value_at(to, "kind") != NULL && gateway_is_kind(to, kind) &&
-                (value_at(to, "name") == NULL ||
-                 text_is(text_at(to, "name"), text_at(ref, "name")))) {
+                (value_at(to, "name") == NULL || text_at_is(to, "name", text_at(ref, "name")))) {
                 return true;
             }
         }
@@ -68,7 +64,6 @@ const char *gateway_read_ca(const struct source *source, const json_t *refs, jso
 {
     struct kube *kube = source->kube;
     const char *bundle = "";
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         const char *kind = gateway_is_kind(ref, "ConfigMap") ? "ConfigMap" : "Secret";
@@ -109,14 +104,12 @@ static json_t *policy_tls(struct source *policy, const json_t *validation, const
     json_t *spec =
         kube_keep(kube, json_pack("{s{ss ss*}}", "tls", "serverName",
                                   text_at(validation, "hostname"), "ca", text_or(ca, NULL)));
-    const json_t *name;
     KUBE_EACH(name, value_at(validation, "subjectAltNames"))
     {
-        const char *field = text_is(text_at(name, "type"), "URI") ? "uri" : "hostname";
+        const char *field = text_at_is(name, "type", "URI") ? "uri" : "hostname";
         kube_append(spec, "tls.subjectAltNames", json_string(text_at(name, field)));
     }
-    if (!kube_validate(policy,
-                       kube_document(kube, "Backend", policy->namespace_, "policy", spec))) {
+    if (!kube_try(policy, "Backend", "policy", spec)) {
         kube_fault(status, "Accepted", "Invalid", "hostname or subjectAltNames is invalid");
     }
     return value_at(spec, "tls");
@@ -139,11 +132,10 @@ void gateway_policy_task(struct kube *kube, const char *id)
     }
     const json_t *validation = value_at(policy.object, "spec.validation");
     const char *ca = gateway_read_ca(&policy, value_at(validation, "caCertificateRefs"), status);
-    if (*ca == '\0' && !text_is(text_at(validation, "wellKnownCACertificates"), "System")) {
+    if (*ca == '\0' && !text_at_is(validation, "wellKnownCACertificates", "System")) {
         kube_fault(status, "Accepted", "NoValidCACertificate", "no CA certificate is usable");
     }
     json_t *tls = policy_tls(&policy, validation, ca, status);
-    const json_t *item;
     KUBE_EACH(item, value_at(policy.object, "spec.targetRefs"))
     {
         if (!gateway_is_kind(item, "Service")) {
@@ -176,7 +168,6 @@ static struct source find_policy(struct kube *kube, const char *key, const char 
 void gateway_policy_conflicts(const struct source *policy, json_t *fact)
 {
     struct kube *kube = policy->kube;
-    const json_t *target;
     KUBE_EACH(target, value_at(policy->object, "spec.targetRefs"))
     {
         struct source winner =
@@ -251,9 +242,9 @@ void gateway_check_backend(struct source *source, const json_t *ref, json_t *anc
         return;
     }
     json_t *policies = graph_facts(kube->graph, policy_key(kube, service.namespace_, service.name));
-    for (void *at = json_object_iter(policies); at != NULL;
-         at = json_object_iter_next(policies, at)) {
-        struct source policy = {.kube = kube, .id = json_object_iter_key(at)};
+    KUBE_EACH_MEMBER(id, fact, policies)
+    {
+        struct source policy = {.kube = kube, .id = id};
         kube_set(kube_status_fact(&policy), "parents", json_incref(ancestors));
     }
 }
@@ -342,29 +333,26 @@ void gateway_add_targets(struct source *source, const char *home, const json_t *
     struct kube *kube = source->kube;
     json_t *targets = kube_keep(kube, json_object()); /* repeated references add up */
     json_int_t largest = 0;
-    const json_t *ref;
     KUBE_EACH(ref, refs)
     {
         json_t *target = gateway_target(source, home, ref);
         (void)json_object_update(target, json_array_get(edits, ref_at)); /* either may be NULL */
         target = target != NULL ? target : failing_target(source);
         const char *key = kube_dump(kube, target);
-        json_int_t weight = weight_of(source, ref) +
-                            json_integer_value(value_at(json_object_get(targets, key), "weight"));
+        json_int_t weight =
+            weight_of(source, ref) + integer_at(json_object_get(targets, key), "weight");
         kube_set(target, "weight", json_integer(weight));
-        (void)json_object_set_new(targets, key, target);
+        put(targets, key, target);
         largest = MAX(largest, weight);
     }
     if (largest == 0) {
         kube_append(spec, "to", failing_target(source));
         return;
     }
-    for (void *at = json_object_iter(targets); at != NULL;
-         at = json_object_iter_next(targets, at)) {
-        json_t *target = json_object_iter_value(at);
+    KUBE_EACH_MEMBER(id, target, targets)
+    {
         json_t *weight = value_at(target, "weight");
-        if (json_object_size(targets) > 1 &&
-            text_is(text_at(target, "backend"), GATEWAY_NO_BACKEND)) {
+        if (json_object_size(targets) > 1 && text_at_is(target, "backend", GATEWAY_NO_BACKEND)) {
             kube_set(target, "keepShare", json_true());
         }
         (void)json_integer_set(

@@ -25,7 +25,7 @@ static const char supported_features[] =
 
 void gateway_class_status(const struct report *report, json_t *status)
 {
-    const json_t *names = kube_keep(report->source.kube, kube_split(supported_features, " "));
+    const json_t *names = kube_words(report->source.kube, supported_features, " ");
     for (size_t i = 0; i < json_array_size(names); i++) {
         kube_append(status, "supportedFeatures",
                     json_pack("{ss}", "name", text_of(json_array_get(names, i))));
@@ -35,7 +35,7 @@ void gateway_class_status(const struct report *report, json_t *status)
 
 bool gateway_concerns_port(const json_t *refusal)
 {
-    return strncmp(text_at(refusal, "reason"), "Port", strlen("Port")) == 0;
+    return after(text_at(refusal, "reason"), "Port") != NULL;
 }
 
 /* Adds what the tasks after the plan, and Skein itself, have found. */
@@ -61,7 +61,6 @@ static void add_listeners(const struct report *report, const json_t *plan, json_
 {
     struct kube *kube = report->source.kube;
     kube_set(status, "listeners", json_array());
-    json_t *listener;
     KUBE_EACH(listener, value_at(plan, "listeners"))
     {
         const char *name = text_at(listener, "name");
@@ -69,7 +68,6 @@ static void add_listeners(const struct report *report, const json_t *plan, json_
             graph_count(kube->graph, kube_printf(kube, "attached %s/%s", report->source.id, name));
         json_t *entry = json_pack("{ss sI s[]}", "name", name, "attachedRoutes",
                                   (json_int_t)attached, "supportedKinds");
-        const json_t *kind;
         KUBE_EACH(kind, value_at(listener, "kinds"))
         {
             kube_append(entry, "supportedKinds",
@@ -92,7 +90,6 @@ static size_t summarize(struct kube *kube, json_t *plan, const char *type, const
 {
     size_t good = 0;
     const char *names = "";
-    const json_t *listener;
     KUBE_EACH(listener, value_at(plan, "listeners"))
     {
         if (value_at(value_at(listener, "faults"), listener_type) == NULL) {
@@ -110,7 +107,6 @@ static size_t summarize(struct kube *kube, json_t *plan, const char *type, const
 
 static bool has_programmed_listener(const json_t *plan)
 {
-    const json_t *listener;
     KUBE_EACH(listener, value_at(plan, "listeners"))
     {
         if (value_at(listener, "faults.Programmed") == NULL) {
@@ -149,11 +145,10 @@ static void add_addresses(struct kube *kube, json_t *plan, json_t *status)
 
 static bool allows_insecure_fallback(const json_t *frontend)
 {
-    bool found = text_is(text_at(frontend, "default.validation.mode"), "AllowInsecureFallback");
-    const json_t *entry;
+    bool found = text_at_is(frontend, "default.validation.mode", "AllowInsecureFallback");
     KUBE_EACH(entry, value_at(frontend, "perPort"))
     {
-        found |= text_is(text_at(entry, "tls.validation.mode"), "AllowInsecureFallback");
+        found |= text_at_is(entry, "tls.validation.mode", "AllowInsecureFallback");
     }
     return found;
 }
@@ -173,7 +168,7 @@ void gateway_status(const struct report *report, json_t *status)
         kube_set(status, "attachedListenerSets", json_integer((json_int_t)sets));
     }
     summarize_acceptance(kube, plan, "Accepted");
-    if (sets > 0 && text_is(text_at(plan, "faults.Accepted.reason"), "ListenersNotValid")) {
+    if (sets > 0 && text_at_is(plan, "faults.Accepted.reason", "ListenersNotValid")) {
         kube_set(plan, "faults.Accepted.tolerated", json_true());
     }
     (void)summarize(kube, plan, "ResolvedRefs", "ListenersNotResolved", "ResolvedRefs");
@@ -224,7 +219,7 @@ void gateway_set_status(const struct report *report, json_t *status)
     }
     if (value_at(plan, "faults.Accepted") == NULL ||
         value_at(plan, "faults.Accepted.tolerated") != NULL) {
-        (void)graph_publish(kube->graph, kube_printf(kube, "sets of %s", text_at(plan, "gateway")));
+        (void)kube_publish(kube, "sets of %s", text_at(plan, "gateway"));
     }
     kube_set_conditions(report, status, report->old, plan, "Accepted Programmed");
 }

@@ -115,7 +115,6 @@ void ingress_task(struct kube *kube, const char *id)
     kube_find_controller(&source, ingress_class_name(&source));
     kube_check_shape(&source, shape);
     const json_t *rules = ingress_all_rules(&source);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         if (value_at(rule, "host") == NULL &&
@@ -136,7 +135,7 @@ static void survey_path(struct source *source, json_t *path, json_t *host)
     if (ingress_is_on(source, "ssl-passthrough")) {
         kube_set(kube_tenant(source, host), "passthrough", json_true());
     }
-    (void)json_object_set_new(kube_child(host, "ranks"), ingress_path_text(path), json_null());
+    put(kube_child(host, "ranks"), ingress_path_text(path), json_null());
     if (value_at(source->policy, "pathRules") != NULL) {
         kube_set(host, "ordered", json_true());
     }
@@ -169,11 +168,9 @@ static void survey_server_snippet(struct source *source, json_t *host)
                     text_at(host, "namespace"), text_at(host, "name"));
         kube_set(source->policy, "blocksHost", json_true());
     }
-    const json_t *location;
     KUBE_EACH(location, value_at(source->policy, "locations"))
     {
-        (void)json_object_set_new(kube_child(host, "ranks"), text_at(location, "path"),
-                                  json_null());
+        put(kube_child(host, "ranks"), text_at(location, "path"), json_null());
     }
     if (value_at(kube_tenant(source, host), "server") == NULL && !ingress_is_on(source, "canary")) {
         kube_set(kube_tenant(source, host), "server",
@@ -197,8 +194,6 @@ void ingress_survey(struct source *source, json_t *host)
         survey_server_snippet(source, host);
     }
     ingress_survey_tls(source, host);
-    const json_t *rule;
-    json_t *path;
     KUBE_EACH(rule, rules)
     {
         const json_t *paths = value_at(rule, "http.paths");
@@ -245,13 +240,13 @@ static json_t *path_rank(const json_t *host, const char *text)
     if (json_is_null(json_object_get(ranks, text))) {
         const char **paths = mem_array(json_object_size(ranks), sizeof(*paths));
         size_t count = 0;
-        for (void *at = json_object_iter(ranks); at != NULL;
-             at = json_object_iter_next(ranks, at)) {
-            paths[count++] = json_object_iter_key(at);
+        KUBE_EACH_MEMBER(path, rank, ranks)
+        {
+            paths[count++] = path;
         }
         qsort(paths, count, sizeof(*paths), compare_paths);
         for (size_t i = 0; i < count; i++) {
-            (void)json_object_set_new(ranks, paths[i], json_integer((json_int_t)i));
+            put(ranks, paths[i], json_integer((json_int_t)i));
         }
         mem_free(paths);
     }
@@ -292,7 +287,7 @@ static const char *path_pattern(struct kube *kube, json_t *host, const char *tex
     }
     /* The group keeps it distinct from the same expression in a server-snippet. */
     whole = kube_printf(kube, "(?:%s)", whole);
-    (void)json_object_set_new(kube_child(host, "pathNames"), whole, json_string(plain));
+    put(kube_child(host, "pathNames"), whole, json_string(plain));
     return whole;
 }
 
@@ -344,7 +339,7 @@ static void add_tls(const struct source *source, json_t *host, json_t *spec)
         ingress_apply_foreign_tls(source, spec);
         return;
     }
-    if (text_is(text_at(spec, "tls.insecure"), "Redirect")) {
+    if (text_at_is(spec, "tls.insecure", "Redirect")) {
         kube_set(spec, "tls.redirectStatus", redirect_status(source));
     }
     if (!nginx_setting_is_on(source, "hsts", true)) {
@@ -377,9 +372,8 @@ static void add_cookie_path(const struct source *source, const json_t *path, jso
         }
     }
     len -= len > 0 && text[len - 1] == '/' && text_at_is(spec, "pathType", "Prefix");
-    kube_set_text(
-        spec, "sticky.path",
-        kube_escape_path(source->kube, kube_printf(source->kube, "%.*s", (int)len, text)));
+    kube_set_text(spec, "sticky.path",
+                  kube_escape_path(source->kube, kube_prefix(source->kube, text, len)));
 }
 
 /* A Route spec without its Backends, as a new reference. */
@@ -415,12 +409,10 @@ static json_t *new_spec(struct source *source, json_t *host, const json_t *path,
                                : NULL;
     kube_set(spec, "hsts", own_hsts != NULL ? own_hsts : json_incref(value_at(server, "hsts")));
     nginx_apply_edits(source, backend, server, spec);
-    if (!ingress_is_solver(source, path)) {
-        ingress_apply_cache(source, value_at(kube_tenant(source, host), "server"), spec);
-    }
     if (ingress_is_solver(source, path)) {
         ingress_open_solver(source, host, spec);
     } else {
+        ingress_apply_cache(source, value_at(kube_tenant(source, host), "server"), spec);
         ingress_apply_exemptions(source, path, spec);
     }
     ingress_apply_satisfy(source, spec);
@@ -455,7 +447,7 @@ static void emit_match(const struct split *split, const char *list, const char *
 static void add_canary(struct split *split, json_t *record)
 {
     struct kube *kube = split->source->kube;
-    struct source *canary = &kube->sources[json_integer_value(value_at(record, "source"))];
+    struct source *canary = &kube->sources[integer_at(record, "source")];
     kube_set(record, "used", json_true());
     if (!kube_canary_is_covered(canary, split->source)) {
         return;
@@ -482,8 +474,8 @@ static void add_canary(struct split *split, json_t *record)
     cookie = *cookie != '\0' ? kube_printf(kube, "%%{request.cookie.%s:nginx}", cookie) : "";
     emit_match(split, "values", cookie, "Exact", "always", split->canary);
     emit_match(split, "values", cookie, "Exact", "never", split->stable);
-    uint64_t total = (uint64_t)json_integer_value(value_at(canary->policy, "total"));
-    uint64_t weight = (uint64_t)json_integer_value(value_at(canary->policy, "weight"));
+    uint64_t total = (uint64_t)integer_at(canary->policy, "total");
+    uint64_t weight = (uint64_t)integer_at(canary->policy, "weight");
     weight = MIN(weight, total);
     if (weight == 0 || text_is(split->stable, split->canary)) {
         return;
@@ -575,9 +567,7 @@ static void emit_path_rules(struct source *source, json_t *host, const json_t *p
         return;
     }
     const json_t *snippet = kube_annotation(source, NGINX "configuration-snippet");
-    json_int_t priority =
-        json_integer_value(value_at(spec, "priority")) + (json_int_t)json_array_size(rules);
-    const json_t *rule;
+    json_int_t priority = integer_at(spec, "priority") + (json_int_t)json_array_size(rules);
     KUBE_EACH(rule, rules)
     {
         if (value_at(rule, "rewrite") != NULL && find_canary(source, host, path) != NULL) {
@@ -652,7 +642,7 @@ static void emit_slash_redirect(struct source *source, json_t *host, const json_
         ingress_is_solver(source, path) || strpbrk(text, "$*(") != NULL) {
         return;
     }
-    const char *bare = kube_printf(kube, "%.*s", (int)len, text);
+    const char *bare = kube_prefix(kube, text, len);
     json_t *spec = kube_keep(kube, json_pack("{ss ss s{ss si}}", "path", bare, "pathType", "Exact",
                                              "redirect", "replacePath", text, "status", 301));
     if (json_object_get(value_at(host, "ranks"), bare) == NULL &&
@@ -734,7 +724,6 @@ static void emit_host_rules(struct source *source, json_t *host)
             text_at(host, "namespace"), text_at(host, "name"));
         return;
     }
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         json_t *spec = json_pack("{ss ss sI}", "path", ".*", "pathType", "Regex", "priority",
@@ -778,8 +767,6 @@ void ingress_translate(struct source *source, json_t *host)
         emit_app_root(source, host);
         emit_host_rules(source, host);
     }
-    const json_t *rule;
-    const json_t *path;
     KUBE_EACH(rule, rules)
     {
         KUBE_EACH(path, value_at(rule, "http.paths"))
@@ -795,7 +782,6 @@ void ingress_translate(struct source *source, json_t *host)
 
 static void report_unused_canary(struct source *source, json_t *host, const json_t *rule)
 {
-    const json_t *path;
     KUBE_EACH(path, value_at(rule, "http.paths"))
     {
         const json_t *canary = find_canary(source, host, path);
@@ -823,7 +809,6 @@ static void emit_refusals(struct source *source, json_t *host)
         value_at(kube_tenant(source, host), "hasRoute") == NULL) {
         return;
     }
-    json_t *condition;
     KUBE_EACH(condition, value_at(source->settings, "refusals"))
     {
         kube_set(host, "hasRefusals", json_true());
@@ -835,15 +820,13 @@ static void emit_refusals(struct source *source, json_t *host)
 
 void ingress_finish(struct source *source, json_t *host)
 {
-    const json_t *backend = value_at(source->object, "spec.defaultBackend");
-    backend = backend != NULL ? backend : value_at(source->object, "spec.backend");
+    const json_t *backend = ingress_default_backend(source);
     if (backend != NULL && !ingress_has_default_backend(source, text_at(host, "name"))) {
         kube_report(source, KUBE_NOTE, backend, "%s does not use the default backend for host %s",
                     kube_controller_name(source), text_at(host, "name"));
         backend = NULL;
     }
     const json_t *rules = ingress_rules(source);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         bool has_routes = value_at(host, "claims") != NULL;

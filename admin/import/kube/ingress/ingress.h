@@ -14,13 +14,19 @@ static inline bool ingress_is_on(const struct source *source, const char *name)
 
 static inline bool ingress_requires_certificate(const json_t *spec)
 {
-    return text_is(text_at(spec, "tls.clientAuth.policy"), "Required");
+    return text_at_is(spec, "tls.clientAuth.policy", "Required");
 }
 
 /* Whether the node responds by itself. */
 static inline bool ingress_is_local(const json_t *spec)
 {
     return value_at(spec, "redirect") != NULL || value_at(spec, "respond") != NULL;
+}
+
+static inline const json_t *ingress_default_backend(const struct source *source)
+{
+    const json_t *backend = value_at(source->object, "spec.defaultBackend");
+    return backend != NULL ? backend : value_at(source->object, "spec.backend");
 }
 
 static inline const char *ingress_path_text(const json_t *path)

@@ -28,10 +28,9 @@ static const char *group_key(const struct source *source)
 
 void ingress_join_alb_group(struct source *source)
 {
-    json_t *annotations = value_at(source->object, "metadata.annotations");
-    KUBE_EACH_MEMBER(name, value, annotations)
+    KUBE_EACH_MEMBER(name, value, value_at(source->object, "metadata.annotations"))
     {
-        if (source->controller == CONTROLLER_ALB && strncmp(name, ALB, strlen(ALB)) == 0 &&
+        if (source->controller == CONTROLLER_ALB && after(name, ALB) != NULL &&
             kube_is_listed("scheme ssl-redirect load-balancer-attributes inbound-cidrs waf* "
                            "web-acl-id security-group* ssl-policy mutual-authentication",
                            name + strlen(ALB), "")) {
@@ -46,8 +45,9 @@ static void inherit_from_group(struct source *source)
 {
     json_t *facts = graph_facts(source->kube->graph, group_key(source));
     source->inherited = kube_keep(source->kube, json_object());
-    for (void *at = json_object_iter(facts); at != NULL; at = json_object_iter_next(facts, at)) {
-        KUBE_EACH_MEMBER(name, value, json_object_iter_value(at))
+    KUBE_EACH_MEMBER(id, fact, facts)
+    {
+        KUBE_EACH_MEMBER(name, value, fact)
         {
             if (*kube_annotation_text(source, name) == '\0') {
                 (void)json_object_set(source->inherited, name, value);
@@ -88,7 +88,7 @@ void ingress_sort_alb(struct kube *kube)
             kube_set_text(source->policy, "redirects", "always");
             kube_set(source->policy, "redirectStatus",
                      json_incref(value_at(first->policy, "redirectStatus")));
-        } else if (text_is(text_at(source->policy, "redirects"), "always") &&
+        } else if (text_at_is(source->policy, "redirects", "always") &&
                    !ingress_is_on(source, "noHttp")) {
             first = source;
         }
@@ -113,11 +113,10 @@ static void read_ports(struct source *source)
     bool https = value == NULL && kube_annotation(source, ALB "certificate-arn") != NULL;
     bool http = value == NULL && !https;
     bool valid = value == NULL || json_array_size(ports) > 0;
-    const json_t *port;
     KUBE_EACH(port, ports)
     {
-        bool is_http = text_is(text_at(port, "HTTP"), "80");
-        bool is_https = text_is(text_at(port, "HTTPS"), "443");
+        bool is_http = text_at_is(port, "HTTP", "80");
+        bool is_https = text_at_is(port, "HTTPS", "443");
         valid &= (is_http || is_https) && json_object_size(port) == (size_t)is_http + is_https;
         http |= is_http;
         https |= is_https;
@@ -142,7 +141,7 @@ static void read_attribute(struct source *source, const json_t *at, const char *
         "stickiness.enabled=false stickiness.type=lb_cookie slow_start.duration_seconds=0 "
         "load_balancing.algorithm.type=round_robin routing.http.preserve_host_header.enabled";
     const char *equals = strchrnul(item, '=');
-    const char *key = kube_printf(source->kube, "%.*s", (int)(equals - item), item);
+    const char *key = kube_prefix(source->kube, item, equals - item);
     const char *value = equals + (*equals == '=');
     const char *seconds = kube_printf(source->kube, "%ss", value);
     json_t *policy = source->policy;
@@ -165,8 +164,7 @@ static void read_attribute(struct source *source, const json_t *at, const char *
 static void read_attributes(struct source *source, const char *name)
 {
     const json_t *value = kube_annotation(source, name);
-    const json_t *items = kube_keep(source->kube, kube_split(text_of(value), ", \t\r\n"));
-    const json_t *item;
+    const json_t *items = kube_list(source->kube, text_of(value));
     KUBE_EACH(item, items)
     {
         read_attribute(source, value, text_of(item));
@@ -215,10 +213,10 @@ static json_t *action_of(struct source *source, const json_t *backend)
 /* The keys of an action may start in either case. */
 static const json_t *member(const json_t *object, const char *key)
 {
-    json_t *map = unconst(object);
-    for (void *at = json_object_iter(map); at != NULL; at = json_object_iter_next(map, at)) {
-        if (strcasecmp(json_object_iter_key(at), key) == 0) {
-            return json_object_iter_value(at);
+    KUBE_EACH_MEMBER(name, value, unconst(object))
+    {
+        if (strcasecmp(name, key) == 0) {
+            return value;
         }
     }
     return NULL;
@@ -231,8 +229,7 @@ bool ingress_is_alb_redirect(struct source *source, const json_t *path)
     return json_object_size(config) == 3 && text_is(text_of(member(config, "protocol")), "HTTPS") &&
            text_is(text_of(member(config, "port")), "443") &&
            kube_is_listed("HTTP_30[12]", text_of(member(config, "statusCode")), "") &&
-           (text_is(text, "/*") ||
-            (text_is(text, "/") && text_is(text_at(path, "pathType"), "Prefix")));
+           (text_is(text, "/*") || (text_is(text, "/") && text_at_is(path, "pathType", "Prefix")));
 }
 
 void ingress_apply_alb_action(struct source *source, const json_t *backend, json_t *spec)
@@ -253,7 +250,6 @@ void ingress_apply_alb_action(struct source *source, const json_t *backend, json
 
 static void read_actions(struct source *source)
 {
-    const json_t *rule;
     json_t *rules = unconst(ingress_rules(source));
     json_t *leading = json_array_get(ingress_all_rules(source), 0);
     if (*text_at(leading, "host") == '\0') {

@@ -7,7 +7,6 @@
 #include "node/base/buf.h"
 #include "node/base/cidr.h"
 #include "node/base/htpasswd.h"
-#include "node/base/mem.h"
 
 #include <fnmatch.h>
 
@@ -31,7 +30,7 @@ static bool parse_url(struct kube *kube, const json_t *value, struct annotation_
 {
     const char *text = text_of(value);
     struct annotation_url url = {.at = value, .tls = fnmatch("https://?*", text, 0) == 0};
-    if (text[0] == 0 || (!url.tls && fnmatch("http://?*", text, 0) != 0)) {
+    if (!url.tls && fnmatch("http://?*", text, 0) != 0) {
         return false;
     }
     text += strlen(url.tls ? "https://" : "http://");
@@ -76,7 +75,7 @@ static const char *url_backend(struct source *source, const json_t *host, const 
         kube_report(source, KUBE_NOTE, url->at,
                     "unlike nginx, Skein verifies the certificate of %s", url->name);
     }
-    const json_t *labels = kube_keep(kube, kube_split(url->name, "."));
+    const json_t *labels = kube_words(kube, url->name, ".");
     const struct service_ref service = {.at = url->at,
                                         .name = text_of(json_array_get(labels, 0)),
                                         .namespace_ = text_of(json_array_get(labels, 1)),
@@ -128,12 +127,11 @@ struct path_owner {
 static void find_longer_path(const struct source *source, const json_t *rule, const char *target,
                              struct path_owner *best)
 {
-    const json_t *path;
     KUBE_EACH(path, value_at(rule, "http.paths"))
     {
         const char *prefix = text_at(path, "path");
         size_t len = strlen(prefix);
-        bool exact = text_is(text_at(path, "pathType"), "Exact");
+        bool exact = text_at_is(path, "pathType", "Exact");
         if (len > best->path_len && strncmp(target, prefix, len) == 0 &&
             (strchr(exact ? "?" : "/?", target[len]) != NULL ||
              (!exact && prefix[len - 1] == '/'))) {
@@ -154,7 +152,6 @@ static const char *own_host_backend(struct source *source, const json_t *host,
         if (kube->live && !text_is(kube->sources[i].namespace_, source->namespace_)) {
             continue; /* another namespace must neither decide on these requests nor break them */
         }
-        const json_t *rule;
         KUBE_EACH(rule, value_at(kube->sources[i].object, "spec.rules"))
         {
             if (strcasecmp(text_or(text_at(rule, "host"), "*"), name) == 0) {
@@ -190,8 +187,8 @@ static json_t *users_of_map(struct kube *kube, const json_t *secret)
     (void)json_object_update(names, value_at(secret, "stringData"));
     struct buf text;
     buf_init(&text, HTPASSWD_BYTES_MAX);
-    for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
-        const char *name = json_object_iter_key(at);
+    KUBE_EACH_MEMBER(name, value, names)
+    {
         const char *hash = kube_secret_value(kube, secret, name);
         if (!kube->live || is_password_hash(hash)) {
             (void)buf_printf(&text, "%s:%s\n", name, hash);
@@ -217,7 +214,7 @@ static void add_basic(struct source *source, const json_t *type, json_t *route)
                     text_of(type), format);
         return;
     }
-    if (kube->live && strncmp(id, own, strlen(own)) != 0) {
+    if (kube->live && after(id, own) == NULL) {
         kube_report(source, KUBE_BLOCK, type,
                     "auth-secret must be in the namespace of the Ingress");
         return;
@@ -257,8 +254,7 @@ static void add_sign_in(struct source *source, const json_t *host, const json_t 
     const char *query = "";
     /* The node returns the user to a path if signIn is one, and to the whole URL otherwise. */
     bool returns_to_path = strchr(base, '$') != NULL;
-    const json_t *items = kube_keep(kube, kube_split(text_of(value) + strlen(base), "?&"));
-    const json_t *item;
+    const json_t *items = kube_words(kube, text_of(value) + strlen(base), "?&");
     KUBE_EACH(item, items)
     {
         const char *text = text_of(item);
@@ -286,8 +282,7 @@ static void add_sign_in(struct source *source, const json_t *host, const json_t 
 static void add_response_headers(struct source *source, json_t *forward)
 {
     const json_t *value = kube_annotation(source, NGINX "auth-response-headers");
-    const json_t *names = kube_keep(source->kube, kube_split(text_of(value), ", \t\r\n"));
-    json_t *name;
+    const json_t *names = kube_list(source->kube, text_of(value));
     KUBE_EACH(name, names)
     {
         if (strcasecmp(text_of(name), "Set-Cookie") != 0) { /* the client gets it in any case */
@@ -365,7 +360,6 @@ static json_t *exempt_networks(struct source *source, const json_t *at, const js
     draft_init(&draft, 0);
     struct err_info err;
     bool valid = true;
-    const json_t *item;
     KUBE_EACH(item, denied)
     {
         struct cidr *hole = draft_new(&draft, sizeof(*hole));
@@ -404,8 +398,7 @@ void ingress_apply_satisfy(const struct source *source, json_t *spec)
         return;
     }
     kube_set(spec, "auth.exempt", json_array_size(exempt) > 0 ? json_copy(exempt) : NULL);
-    (void)json_object_del(spec, "allowFrom");
-    (void)json_object_del(spec, "denyFrom");
+    kube_remove(spec, "allowFrom denyFrom");
     const char *blocked = nginx_setting(source, "block-cidrs"); /* no annotation overrides it */
     kube_set(spec, "denyFrom", *blocked != '\0' ? kube_networks(blocked, false) : NULL);
 }

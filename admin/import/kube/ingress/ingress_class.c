@@ -26,7 +26,7 @@ static bool is_our_class(struct kube *kube, const char *name)
         }
     }
     return (kube->options.nginx_class && text_is(name, "nginx")) ||
-           text_is(text_at(object, "spec.controller"), SKEIN "ingress");
+           text_at_is(object, "spec.controller", SKEIN "ingress");
 }
 
 /* Of several default classes, Kubernetes takes the newest. */
@@ -74,9 +74,8 @@ static void add_listener(struct source *class_, json_t *plan, const char *protoc
 static void read_addresses(struct source *class_, json_t *plan)
 {
     const json_t *value = kube_annotation(class_, SKEIN "addresses");
-    json_t *addresses = kube_keep(class_->kube, kube_split(text_of(value), ", "));
+    json_t *addresses = kube_words(class_->kube, text_of(value), ", ");
     bool valid = json_array_size(addresses) > 0 && json_array_size(addresses) <= ADDRESSES_MAX;
-    const json_t *address;
     KUBE_EACH(address, addresses)
     {
         const char *text = text_of(address);
@@ -127,8 +126,7 @@ void ingress_class_task(struct kube *kube, const char *id)
         (void)graph_publish(kube->graph, "default class");
     }
     class_.quiet = true; /* its Ingresses report its errors */
-    plan_class(&class_,
-               graph_publish(kube->graph, kube_printf(kube, "class plan %s", class_.name)));
+    plan_class(&class_, kube_publish(kube, "class plan %s", class_.name));
 }
 
 void ingress_check_class(struct source *source)
@@ -173,7 +171,6 @@ static json_t *class_addresses(struct kube *kube, const json_t *plan)
     const json_t *service =
         kube_object(kube, kube_printf(kube, "Service/%s", text_at(plan, "service")));
     json_t *addresses = json_array();
-    const json_t *entry;
     KUBE_EACH(entry, value_at(service, "status.loadBalancer.ingress"))
     {
         const char *address = text_or(text_at(entry, "ip"), text_at(entry, "hostname"));
@@ -232,7 +229,7 @@ void ingress_apply_class(const struct source *source, json_t *spec)
 {
     kube_set(spec, "listeners", json_incref(value_at(source->fact, "class.listeners")));
     if (value_at(source->fact, "class.mapsPorts") != NULL &&
-        text_is(text_at(spec, "tls.insecure"), "Redirect")) {
+        text_at_is(spec, "tls.insecure", "Redirect")) {
         kube_set(spec, "tls.redirectPort", json_integer(HTTPS_PORT));
     }
 }

@@ -67,9 +67,8 @@ static const char *find_installed(struct kube *kube, json_t *candidates, const c
     /* The usual names belong to the class nginx. */
     for (size_t i = 0; i < (text_is(class_name, "nginx") ? ARRAY_LEN(names) : 2); i++) {
         const char *pattern = kube_printf(kube, "%s%s", folder, text_or(names[i], "*-controller"));
-        for (void *at = json_object_iter(candidates); at != NULL;
-             at = json_object_iter_next(candidates, at)) {
-            const char *id = json_object_iter_key(at);
+        KUBE_EACH_MEMBER(id, fact, candidates)
+        {
             if (fnmatch(pattern, id, 0) == 0 &&
                 (names[i] != NULL ||
                  text_is(release, metadata_text(kube_object(kube, id), "labels",
@@ -95,9 +94,9 @@ static bool in_same_namespace(const char *id, const char *other)
 static void read_for_import(struct kube *kube, json_t *candidates, json_t *settings)
 {
     const char *installed = find_installed(kube, candidates, "nginx");
-    for (void *at = json_object_iter(candidates); at != NULL;
-         at = json_object_iter_next(candidates, at)) {
-        struct source map = kube_source(kube, json_object_iter_key(at));
+    KUBE_EACH_MEMBER(id, fact, candidates)
+    {
+        struct source map = kube_source(kube, id);
         if (installed == NULL || in_same_namespace(installed, map.id)) {
             nginx_read_settings(&map, settings);
         } else {
@@ -114,9 +113,9 @@ static const char *report_unused(struct kube *kube, json_t *candidates, const js
 {
     enum { LIST_BYTES_MAX = 300 };
     const char *list = "";
-    for (void *at = json_object_iter(candidates); at != NULL;
-         at = json_object_iter_next(candidates, at)) {
-        struct source map = kube_source(kube, json_object_iter_key(at));
+    KUBE_EACH_MEMBER(id, fact, candidates)
+    {
+        struct source map = kube_source(kube, id);
         if (json_object_get(used, map.id) != NULL || !nginx_has_settings(map.object)) {
             continue;
         }
@@ -188,8 +187,7 @@ static void read_for_class(struct kube *kube, json_t *candidates, const char *na
     }
     const char *id = *named != '\0' ? kube_printf(kube, "ConfigMap/%s", named)
                                     : find_installed(kube, candidates, name);
-    json_t *settings =
-        graph_publish(kube->graph, kube_printf(kube, NGINX_SETTINGS_KEY " %s", name));
+    json_t *settings = kube_publish(kube, NGINX_SETTINGS_KEY " %s", name);
     if (id == NULL || json_object_get(candidates, id) == NULL) {
         kube_set(settings, "problem",
                  json_sprintf("the ConfigMap of IngressClass %s is missing; name it in the class's "
@@ -237,7 +235,7 @@ void nginx_config_task(struct kube *kube, const char *key)
 
 const char *ingress_class_name(const struct source *source)
 {
-    return text_or(metadata_text(source->object, "annotations", "kubernetes.io/ingress.class"),
+    return text_or(kube_annotation_text(source, "kubernetes.io/ingress.class"),
                    text_at(source->object, "spec.ingressClassName"));
 }
 
@@ -269,10 +267,10 @@ static json_t *inherited_annotations(struct source *ingress, json_t *defaults)
     bool global_auth = uses_global_auth(ingress, defaults);
     KUBE_EACH_MEMBER(key, value, defaults)
     {
-        bool is_auth = strncmp(key, GLOBAL, strlen(GLOBAL)) == 0;
+        bool is_auth = after(key, GLOBAL) != NULL;
         const char *name =
             kube_printf(ingress->kube, NGINX "%s", key + (is_auth ? strlen(GLOBAL) : 0));
-        if (is_auth ? global_auth : *metadata_text(ingress->object, "annotations", name) == '\0') {
+        if (is_auth ? global_auth : *kube_annotation_text(ingress, name) == '\0') {
             (void)json_object_set(inherited, name, value);
         }
         if (is_auth && global_auth) { /* an auth-* annotation that nothing reads denies */
@@ -290,7 +288,7 @@ static void inherit_old_prefix(struct source *source)
     for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
         const char *name = kube_printf(source->kube, NGINX "%s", keys[i]);
         json_t *value = kube_annotation(source, name + strlen("nginx."));
-        if (value != NULL && *metadata_text(source->object, "annotations", name) == '\0') {
+        if (value != NULL && *kube_annotation_text(source, name) == '\0') {
             (void)json_object_set(source->inherited, name, value);
         }
     }

@@ -8,10 +8,9 @@ enum { STATUSES_MAX = 64 };
 static json_t *read_statuses(struct source *source)
 {
     const json_t *value = kube_annotation(source, NGINX "custom-http-errors");
-    const json_t *items = kube_keep(source->kube, kube_split(text_of(value), ", \t\r\n"));
+    const json_t *items = kube_list(source->kube, text_of(value));
     bool seen[600] = {false};
     json_t *statuses = json_array();
-    const json_t *item;
     KUBE_EACH(item, items)
     {
         uint64_t status = 0;
@@ -53,12 +52,6 @@ void ingress_read_errors(struct source *source)
              json_boolean(kube_flag(source, NGINX "disable-proxy-intercept-errors", false)));
 }
 
-static void add_header(json_t *to, const char *action, const char *name, const char *value)
-{
-    kube_append(to, "requestHeaders",
-                json_pack("{ss* ss ss}", "action", action, "name", name, "value", value));
-}
-
 /* Names the Backend of a Service's first port, and tells it which Ingress has failed. */
 static json_t *new_reference(struct source *source, const json_t *host, const json_t *backend,
                              const struct service_ref *service, json_t *options)
@@ -70,11 +63,11 @@ static json_t *new_reference(struct source *source, const json_t *host, const js
     if (source->kube->live && !text_is(service->namespace_, home)) {
         kube_set_text(reference, "namespace", service->namespace_);
     }
-    add_header(reference, NULL, "X-Namespace", source->namespace_);
-    add_header(reference, NULL, "X-Ingress-Name", source->name);
-    add_header(reference, NULL, "X-Service-Name", failed.name);
-    add_header(reference, NULL, "X-Service-Port", failed.port);
-    add_header(reference, "SetIfAbsent", "X-Request-ID", "%{request.id}");
+    kube_add_edit(reference, "requestHeaders", NULL, "X-Namespace", source->namespace_);
+    kube_add_edit(reference, "requestHeaders", NULL, "X-Ingress-Name", source->name);
+    kube_add_edit(reference, "requestHeaders", NULL, "X-Service-Name", failed.name);
+    kube_add_edit(reference, "requestHeaders", NULL, "X-Service-Port", failed.port);
+    kube_add_edit(reference, "requestHeaders", "SetIfAbsent", "X-Request-ID", "%{request.id}");
     return reference;
 }
 
@@ -84,11 +77,11 @@ static void add_fallback(struct source *source, const json_t *host, const json_t
 {
     json_t *fallback =
         new_reference(source, host, backend, service, value_at(source->policy, "backend"));
-    add_header(fallback, NULL, "X-Code", "503");
-    add_header(fallback, NULL, "X-Format", "%{request.header.accept}");
+    kube_add_edit(fallback, "requestHeaders", NULL, "X-Code", "503");
+    kube_add_edit(fallback, "requestHeaders", NULL, "X-Format", "%{request.header.accept}");
     kube_set(fallback, "onConnectFailure", json_false());
-    if (!text_is(text_at(fallback, "backend"),
-                 text_at(json_array_get(value_at(spec, "to"), 0), "backend"))) {
+    if (!text_at_is(fallback, "backend",
+                    text_at(json_array_get(value_at(spec, "to"), 0), "backend"))) {
         kube_set(spec, "fallback", json_incref(fallback));
     }
 }
@@ -115,7 +108,7 @@ void ingress_add_errors(struct source *source, const json_t *host, const json_t 
     if (strchr(shared, '/') != NULL &&
         (*service.name == '\0' ||
          kube_find(kube, "Service", service.namespace_, service.name) == NULL)) {
-        service.namespace_ = kube_printf(kube, "%.*s", (int)strcspn(shared, "/"), shared);
+        service.namespace_ = kube_prefix(kube, shared, strcspn(shared, "/"));
         service.name = strchr(shared, '/') + 1;
     }
     bool local_only = json_is_true(value_at(errors, "localOnly"));

@@ -10,11 +10,7 @@
 
 bool ingress_is_challenge(const json_t *path)
 {
-    const char *text = text_at(path, "path");
-    if (strncmp(text, ACME_FOLDER "/", strlen(ACME_FOLDER "/")) != 0) {
-        return false;
-    }
-    const char *token = text + strlen(ACME_FOLDER "/");
+    const char *token = text_or(after(text_at(path, "path"), ACME_FOLDER "/"), "");
     const char *end = token;
     while (isalnum((unsigned char)*end) || *end == '-' || *end == '_') {
         end++;
@@ -28,14 +24,12 @@ static bool is_listed(const struct source *source, const char *key, const json_t
     const char *text = text_at(path, "path");
     const json_t *list = json_object_get(value_at(source->settings, "values"), key);
     if (list == NULL) {
-        return strncmp(kube_printf(source->kube, "%s/", text), ACME_FOLDER "/",
-                       strlen(ACME_FOLDER "/")) == 0;
+        return after(kube_printf(source->kube, "%s/", text), ACME_FOLDER "/") != NULL;
     }
-    const json_t *prefixes = kube_keep(source->kube, kube_split(text_of(list), ", \t\r\n"));
-    const json_t *prefix;
+    const json_t *prefixes = kube_list(source->kube, text_of(list));
     KUBE_EACH(prefix, prefixes)
     {
-        if (strncmp(text, text_of(prefix), strlen(text_of(prefix))) == 0) {
+        if (after(text, text_of(prefix)) != NULL) {
             return true;
         }
     }

@@ -43,7 +43,7 @@ static void redirect_if(struct source *source, bool condition)
 
 static json_t *annotation_list(struct source *source, const char *name)
 {
-    return kube_keep(source->kube, kube_split(text_of(kube_annotation(source, name)), ", \t\r\n"));
+    return kube_list(source->kube, text_of(kube_annotation(source, name)));
 }
 
 static void read_ssl_redirect(struct source *source, const char *name)
@@ -60,7 +60,6 @@ static void read_schemes(struct source *source, const char *name, const char *ht
     const json_t *list = annotation_list(source, name);
     bool has_http = false;
     bool has_https = false;
-    const json_t *item;
     KUBE_EACH(item, list)
     {
         has_http |= kube_is_listed(http, text_of(item), "");
@@ -152,7 +151,7 @@ static void read_gce(struct source *source)
                     "FrontendConfig %s is not in the input, or has an unknown field",
                     text_of(name));
     }
-    redirect_if(source, text_is(text_at(redirect, "enabled"), "true"));
+    redirect_if(source, text_at_is(redirect, "enabled", "true"));
     const char *code = text_at(redirect, "responseCodeName");
     kube_set_text(source->policy, "redirectStatus",
                   text_is(code, "PERMANENT_REDIRECT")   ? "308"
@@ -233,11 +232,9 @@ void ingress_read_foreign(struct source *source)
     json_t *route = kube_child(source->policy, "route");
     kube_set_text(route, "timeouts.server", profile->server_timeout);
     kube_set_text(route, "timeouts.tunnel", profile->tunnel_timeout);
-    kube_append(route, "headers.request",
-                json_pack("{ss ss}", "name", "X-Forwarded-Proto", "value", "%{scheme}"));
+    kube_add_edit(route, "headers.request", NULL, "X-Forwarded-Proto", "%{scheme}");
     if (profile->sets_real_ip) {
-        kube_append(route, "headers.request",
-                    json_pack("{ss ss}", "name", "X-Real-IP", "value", "%{client.address}"));
+        kube_add_edit(route, "headers.request", NULL, "X-Real-IP", "%{client.address}");
     }
     kube_set_text(source->policy, "backend.balance", "RoundRobin");
     kube_set(source->policy, "redirectStatus", json_integer(profile->redirect_status));
@@ -257,7 +254,7 @@ void ingress_read_foreign(struct source *source)
 void ingress_apply_foreign_tls(const struct source *source, json_t *spec)
 {
     bool has_tls = value_at(spec, "hsts") != NULL;
-    bool redirects = text_is(text_at(source->policy, "redirects"), "always") ||
+    bool redirects = text_at_is(source->policy, "redirects", "always") ||
                      (has_tls && ingress_is_on(source, "redirects"));
     (void)json_object_del(spec, "hsts");
     if (ingress_is_on(source, "noHttp")) {
@@ -294,7 +291,7 @@ json_t *ingress_foreign_options(const struct source *source, const json_t *backe
     }
     /* Traefik chooses TLS by the number or name of the port. */
     if (source->controller == CONTROLLER_TRAEFIK &&
-        (kube_is_listed("443 https*", service.port, "") || text_is(text_at(port, "port"), "443") ||
+        (kube_is_listed("443 https*", service.port, "") || text_at_is(port, "port", "443") ||
          kube_is_listed("https*", text_at(port, "name"), ""))) {
         kube_set_text(options, "tls.verify", "Full");
     }

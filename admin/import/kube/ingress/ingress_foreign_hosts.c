@@ -27,7 +27,6 @@ void ingress_publish_foreign(struct source *source)
     }
     ingress_join_alb_group(source);
     const json_t *rules = ingress_all_rules(source);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         if (*text_or(text_at(rule, "host"), "*") == '*') {
@@ -53,7 +52,7 @@ static bool covers(const struct source *source, const char *wide, const char *na
 /* The length of the text with which every matching request starts. */
 static size_t literal_length(const char *text)
 {
-    size_t len = strncmp(text, "/~", 2) == 0 ? 0 : strcspn(text, "*?");
+    size_t len = after(text, "/~") != NULL ? 0 : strcspn(text, "*?");
     return len - (len > 0 && text[len - 1] == '/');
 }
 
@@ -70,7 +69,7 @@ static bool may_overlap(const struct entry *left, const struct entry *right)
 static size_t traefik_length(const struct entry *entry)
 {
     const char *path = text_at(entry->path, "path");
-    bool is_exact = text_is(text_at(entry->path, "pathType"), "Exact");
+    bool is_exact = text_at_is(entry->path, "pathType", "Exact");
     size_t len = strlen(entry->host);
     if (*entry->host == '*') {
         len += strlen("HostRegexp(`^[a-zA-Z0-9-]+$`)") - 1;
@@ -89,9 +88,8 @@ static size_t traefik_length(const struct entry *entry)
 /* Kong prefers the route with more kinds of conditions, and then a host without a wildcard. */
 static int kong_weight(const struct entry *entry)
 {
-    const json_t *annotations = value_at(entry->source->object, "metadata.annotations");
-    int kinds =
-        (*entry->host != '\0') + (json_object_get(annotations, "konghq.com/methods") != NULL);
+    const json_t *methods = kube_annotation_of(entry->source->object, "konghq.com/methods");
+    int kinds = (*entry->host != '\0') + (methods != NULL);
     return 2 * kinds + (*entry->host != '\0' && *entry->host != '*');
 }
 
@@ -110,12 +108,10 @@ static bool may_precede(const struct entry *wide, const struct entry *own)
 static void check_precedence(struct source *source, const struct entry *wide)
 {
     const json_t *rules = ingress_all_rules(source);
-    const json_t *index;
     KUBE_EACH(index, value_at(source->fact, "rules"))
     {
         size_t rule_at = (size_t)json_integer_value(index);
         const json_t *rule = json_array_get(rules, rule_at);
-        const json_t *path;
         KUBE_EACH(path, value_at(rule, "http.paths"))
         {
             struct entry own = {source, text_at(rule, "host"), rule_at, path};
@@ -138,7 +134,6 @@ static bool check_ingress(struct source *source, const struct source *other, con
     bool is_same = text_is(other->id, source->id);
     bool found = false;
     const json_t *rules = ingress_all_rules(other);
-    const json_t *rule;
     KUBE_EACH(rule, rules)
     {
         struct entry wide = {other, text_at(rule, "host"), rule_at, NULL};
@@ -147,7 +142,6 @@ static bool check_ingress(struct source *source, const struct source *other, con
         }
         /* The empty rule stands for a default backend. */
         found |= json_object_size(rule) == 0 && !is_same;
-        const json_t *path;
         KUBE_EACH(path, value_at(rule, "http.paths"))
         {
             if (is_same && rule_at + path_at == 0 && *wide.host == '\0' &&
@@ -170,8 +164,9 @@ static const char *check_all(struct source *source, const json_t *host, bool com
     struct kube *kube = source->kube;
     const char *found = NULL;
     json_t *facts = compares_all_hosts(source) ? graph_facts(kube->graph, WIDE_RULES) : NULL;
-    for (void *at = json_object_iter(facts); at != NULL; at = json_object_iter_next(facts, at)) {
-        struct source other = kube_source(kube, json_object_iter_key(at));
+    KUBE_EACH_MEMBER(id, fact, facts)
+    {
+        struct source other = kube_source(kube, id);
         other.controller = source->controller; /* an import has one class */
         if ((source->controller != CONTROLLER_ALB || ingress_shares_alb(source, &other)) &&
             check_ingress(source, &other, text_at(host, "name"), compares)) {
@@ -189,7 +184,7 @@ void ingress_check_wider_hosts(struct source *source, const json_t *host)
 void ingress_check_fallback(struct source *source, const json_t *rule, const json_t *host)
 {
     struct kube *kube = source->kube;
-    if (!compares_all_hosts(source) || text_is(text_at(host, "name"), "*") ||
+    if (!compares_all_hosts(source) || text_at_is(host, "name", "*") ||
         kube_is_claimed(kube, host, kube_keep(kube, json_object()))) {
         return;
     }

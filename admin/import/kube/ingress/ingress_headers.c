@@ -31,14 +31,12 @@ void nginx_add_template_headers(const struct source *source, json_t *route)
         const char *name = template_headers[i].name;
         if (!(appends && text_is(name, "X-Forwarded-For")) &&
             (generates || !text_is(name, "X-Request-ID"))) {
-            kube_append(route, "headers.request",
-                        json_pack("{ss* ss ss*}", "action", template_headers[i].action, "name",
-                                  name, "value", template_headers[i].value));
+            kube_add_edit(route, "headers.request", template_headers[i].action, name,
+                          template_headers[i].value);
         }
     }
     if (nginx_setting_is_on(source, "proxy-add-original-uri-header", false)) {
-        kube_append(route, "headers.request",
-                    json_pack("{ss ss}", "name", "X-Original-URI", "value", "%{request.target}"));
+        kube_add_edit(route, "headers.request", NULL, "X-Original-URI", "%{request.target}");
     }
 }
 
@@ -131,7 +129,6 @@ static void apply_edit(const struct source *source, const json_t *backend, const
 /* A block with an add_header of its own inherits none. */
 static bool has_addition(const json_t *block)
 {
-    const json_t *edit;
     KUBE_EACH(edit, value_at(block, "edits"))
     {
         if (json_is_true(value_at(edit, "adds"))) {
@@ -158,7 +155,6 @@ static void apply_conditional_edits(const struct source *source, const json_t *b
                                     const json_t *block, json_t *spec)
 {
     json_t *own = kube_keep(source->kube, json_object());
-    json_t *edit;
     apply_expires(source, value_at(block, "expires"), own);
     KUBE_EACH(edit, value_at(block, "edits"))
     {
@@ -177,7 +173,6 @@ void nginx_apply_edits(const struct source *source, const json_t *backend, const
     const json_t *expires = value_at(source->policy, "expires");
     expires = expires != NULL ? expires : value_at(server, "expires");
     apply_expires(source, expires != NULL ? expires : value_at(source->settings, "expires"), spec);
-    const json_t *edit;
     KUBE_EACH(edit, value_at(source->settings, "edits"))
     {
         apply_edit(source, backend, edit, spec);
@@ -202,10 +197,9 @@ void nginx_apply_edits(const struct source *source, const json_t *backend, const
 void nginx_apply_rule_edits(const struct source *source, const json_t *rule, json_t *spec)
 {
     bool adds = has_addition(rule);
-    const json_t *edit;
     json_t *inherited = value_at(spec, "headers.response");
     for (size_t i = json_array_size(inherited); adds && i-- > 0;) {
-        if (text_is(text_at(json_array_get(inherited, i), "action"), "Add")) {
+        if (text_at_is(json_array_get(inherited, i), "action", "Add")) {
             (void)json_array_remove(inherited, i);
         }
     }
@@ -242,7 +236,7 @@ json_t *nginx_header_map(struct source *source, const char *key, const json_t *v
     const char *own = kube_printf(kube, "%s/", source->namespace_);
     const char *name = text_of(value);
     name = strchr(name, '/') != NULL ? name : kube_printf(kube, "%s%s", own, name);
-    if (kube->live && text_is(source->kind, "Ingress") && strncmp(name, own, strlen(own)) != 0) {
+    if (kube->live && text_is(source->kind, "Ingress") && after(name, own) == NULL) {
         kube_report(source, outcome, value, "%s must be in the namespace of the Ingress", key);
         return NULL;
     }
@@ -255,10 +249,9 @@ json_t *nginx_header_map(struct source *source, const char *key, const json_t *v
         return NULL;
     }
     json_t *headers = kube_keep(kube, json_object());
-    json_t *data = value_at(map, "data");
-    for (void *at = json_object_iter(data); at != NULL; at = json_object_iter_next(data, at)) {
-        const char *text = kube_trim(kube, text_of(json_object_iter_value(at)));
-        (void)json_object_set_new(headers, json_object_iter_key(at), json_string(text));
+    KUBE_EACH_MEMBER(header, text, value_at(map, "data"))
+    {
+        put(headers, header, json_string(kube_trim(kube, text_of(text))));
     }
     return headers;
 }
@@ -269,7 +262,7 @@ void nginx_add_custom_headers(struct source *source)
     json_t *headers =
         at != NULL ? nginx_header_map(source, "custom-headers", at, KUBE_BLOCK) : NULL;
     const char *allowed = nginx_setting(source, "global-allowed-response-headers");
-    const json_t *names = kube_keep(source->kube, kube_split(allowed, ", \t\r\n"));
+    const json_t *names = kube_list(source->kube, allowed);
     KUBE_EACH_MEMBER(name, value, headers)
     {
         struct nginx_edit edit = {.name = name, .value = text_of(value), .always = true};

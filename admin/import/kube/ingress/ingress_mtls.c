@@ -6,8 +6,6 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
-#include "admin/import/kube/kube_internal.h"
-
 enum { DEPTH_MAX = 100 };
 
 static const char *annotation_text(struct source *source, const char *name)
@@ -22,7 +20,7 @@ static const char *secret_id(struct source *source, const char *annotation)
     const char *name = annotation_text(source, annotation);
     const char *own = kube_printf(kube, "%s/", source->namespace_);
     const char *path = kube_printf(kube, "%s%s", strchr(name, '/') != NULL ? "" : own, name);
-    if (kube->live && strncmp(path, own, strlen(own)) != 0 &&
+    if (kube->live && after(path, own) == NULL &&
         !nginx_setting_is_on(source, "allow-cross-namespace-resources", false)) {
         kube_report(
             source, KUBE_BLOCK, NULL,
@@ -61,8 +59,7 @@ static bool is_valid_client_auth(struct source *source, json_t *auth)
 {
     json_t *spec = json_pack("{ss s{si} s{ss sO}}", "host", "*", "respond", "status", 403, "tls",
                              "termination", "Edge", "clientAuth", auth);
-    return kube_validate(source, kube_document(source->kube, "Route", source->namespace_,
-                                               "auth-tls", kube_keep(source->kube, spec)));
+    return kube_try(source, "Route", "auth-tls", kube_keep(source->kube, spec));
 }
 
 static bool read_auth_tls(struct source *source)
@@ -128,12 +125,10 @@ static void add_certificate_headers(json_t *parent, const char *list, bool with_
         {"ssl-client-issuer-dn", "%{cert.presented.issuer}"},
     };
     for (size_t i = 0; i < ARRAY_LEN(headers); i++) {
-        kube_append(parent, list,
-                    json_pack("{ss ss}", "name", headers[i][0], "value", headers[i][1]));
+        kube_add_edit(parent, list, NULL, headers[i][0], headers[i][1]);
     }
-    kube_append(parent, list,
-                json_pack("{ss ss ss*}", "action", with_pem ? "Set" : "Delete", "name",
-                          "ssl-client-cert", "value", with_pem ? "%{cert.presented.pem}" : NULL));
+    kube_add_edit(parent, list, with_pem ? "Set" : "Delete", "ssl-client-cert",
+                  with_pem ? "%{cert.presented.pem}" : NULL);
 }
 
 /* ---- proxy-ssl-* ---- */
@@ -141,7 +136,7 @@ static void add_certificate_headers(json_t *parent, const char *list, bool with_
 static void read_protocols(struct source *source, json_t *tls)
 {
     const json_t *value = kube_annotation(source, NGINX "proxy-ssl-protocols");
-    const json_t *versions = kube_keep(source->kube, kube_split(text_of(value), " "));
+    const json_t *versions = kube_words(source->kube, text_of(value), " ");
     const char *ciphers = annotation_text(source, NGINX "proxy-ssl-ciphers");
     bool has_newest = kube_contains(versions, "TLSv1.3");
     if (has_newest && json_array_size(versions) == 1) {
@@ -206,7 +201,7 @@ static void apply_proxy_ssl(struct source *source, json_t *host)
 {
     json_t *backend = value_at(source->policy, "backend");
     const json_t *settings = value_at(source->policy, "proxySsl");
-    if (settings == NULL && !text_is(text_at(backend, "protocol"), "Http2")) {
+    if (settings == NULL && !text_at_is(backend, "protocol", "Http2")) {
         settings = value_at(kube_tenant(source, host), "proxySsl");
     }
     if (settings == NULL || value_at(backend, "tls") == NULL || source->blocked) {
@@ -239,9 +234,9 @@ static void report_conflict(struct source *source, const json_t *host, bool owns
     const json_t *own = value_at(source->policy, "clientAuth");
     const json_t *used = value_at(host, "clientAuth");
     const char *pattern = text_at(own, "subjectPattern");
-    bool is_lost = (text_is(text_at(own, "policy"), "Required") &&
-                    !text_is(text_at(used, "policy"), "Required")) ||
-                   (*pattern != '\0' && !text_is(pattern, text_at(used, "subjectPattern")));
+    bool is_lost =
+        (text_at_is(own, "policy", "Required") && !text_at_is(used, "policy", "Required")) ||
+        (*pattern != '\0' && !text_is(pattern, text_at(used, "subjectPattern")));
     if (owns_host) {
         kube_report(source, is_lost ? KUBE_BLOCK : KUBE_NOTE, NULL,
                     "host %s has the auth-tls settings of an older Ingress, which %s",
@@ -284,8 +279,7 @@ void ingress_apply_mtls(struct source *source, json_t *host)
     }
     bool with_pem = json_is_true(value_at(of_host, "pem")) || json_is_true(value_at(own, "pem"));
     if (!with_pem) { /* only a header set from the certificate is also kept from subrequests */
-        kube_append(route, "headers.request",
-                    json_pack("{ss ss}", "name", "ssl-client-cert", "value", "%{cert.verify}"));
+        kube_add_edit(route, "headers.request", NULL, "ssl-client-cert", "%{cert.verify}");
     }
     add_certificate_headers(route, "headers.request", with_pem);
     if (value_at(route, "auth.forward") != NULL) {

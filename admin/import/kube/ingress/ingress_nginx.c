@@ -68,9 +68,9 @@ static void add_rate_limits(struct source *source, json_t *route)
     static const char *const windows[] = {"1s", "1m"};
     json_t *given = kube_keep(source->kube, json_pack("{si}", "multiplier", 5));
     kube_map_annotations(source, rate_rules, given);
-    json_int_t multiplier = json_integer_value(value_at(given, "multiplier"));
+    json_int_t multiplier = integer_at(given, "multiplier");
     for (size_t i = 0; i < ARRAY_LEN(windows); i++) {
-        json_int_t requests = json_integer_value(value_at(given, windows[i]));
+        json_int_t requests = integer_at(given, windows[i]);
         if (requests == 0) {
             continue;
         }
@@ -99,8 +99,7 @@ static void add_retry_condition(struct source *source, const json_t *at, const c
                              : text_is(word, "timeout") ? "ConnectFailure Timeout"
                              : is_status                ? "Status"
                                                         : "";
-    const json_t *list = kube_keep(source->kube, kube_split(conditions, " "));
-    json_t *condition;
+    const json_t *list = kube_words(source->kube, conditions, " ");
     KUBE_EACH(condition, list)
     {
         if (!kube_contains(value_at(retries, "on"), text_of(condition))) {
@@ -130,8 +129,7 @@ static void add_retries(struct source *source, json_t *route)
     }
     json_t *retries = kube_child(route, "retries");
     const json_t *words =
-        kube_keep(source->kube, kube_split(text_or(text_of(when), "error timeout"), " \t\r\n"));
-    const json_t *word;
+        kube_words(source->kube, text_or(text_of(when), "error timeout"), " \t\r\n");
     KUBE_EACH(word, words)
     {
         add_retry_condition(source, when, text_of(word), retries);
@@ -154,14 +152,10 @@ static void add_cors(struct source *source, json_t *route)
         kube_set_text(cors, "maxAge", "1d");
     }
     bool credentials = kube_flag(source, NGINX "cors-allow-credentials", true);
-    const json_t *origin;
-    KUBE_EACH(origin, value_at(cors, "allowOrigins"))
-    {
-        if (credentials && text_is(text_of(origin), "*")) {
-            kube_report(source, KUBE_NOTE, kube_annotation(source, NGINX "enable-cors"),
-                        "CORS credentials are left out: browsers refuse them with the origin *");
-            credentials = false;
-        }
+    if (credentials && kube_contains(value_at(cors, "allowOrigins"), "*")) {
+        kube_report(source, KUBE_NOTE, kube_annotation(source, NGINX "enable-cors"),
+                    "CORS credentials are left out: browsers refuse them with the origin *");
+        credentials = false;
     }
     kube_set(cors, "allowCredentials", json_boolean(credentials));
 }

@@ -20,24 +20,17 @@
 #define PRIVATE_NETWORKS                                                                           \
     "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,127.0.0.0/8,fc00::/7,::1"
 
-static const char *const keys[] = {"use-forwarded-headers", "enable-real-ip", "use-proxy-protocol",
-                                   "proxy-real-ip-cidr", "forwarded-for-header"};
-
 bool nginx_is_proxy_key(const char *key)
 {
-    size_t i = 0;
-    while (i < ARRAY_LEN(keys) && !text_is(key, keys[i])) {
-        i++;
-    }
-    return i < ARRAY_LEN(keys);
+    return among(key, "use-forwarded-headers enable-real-ip use-proxy-protocol proxy-real-ip-cidr "
+                      "forwarded-for-header");
 }
 
 /* Returns NULL if an entry is not a network. */
 static json_t *read_networks(struct kube *kube, const char *text, bool *ret_has_everyone)
 {
     json_t *networks = kube_keep(kube, json_array());
-    const json_t *words = kube_keep(kube, kube_split(text, ", \t\r\n"));
-    const json_t *word;
+    const json_t *words = kube_list(kube, text);
     KUBE_EACH(word, words)
     {
         struct cidr cidr;
@@ -70,8 +63,7 @@ void nginx_read_proxies(struct source *map, json_t *settings)
         read_networks(kube, text_or(text_of(given), PRIVATE_NETWORKS), &has_everyone);
     json_t *client = json_pack("{sO* ss}", "trustedProxies", networks, "header", header);
     json_t *trial = json_pack("{ss s{} so}", "host", "*", "respond", "clientAddress", client);
-    if (!kube_validate(map, kube_document(kube, "Route", map->namespace_, "client-address",
-                                          kube_keep(kube, trial)))) {
+    if (!kube_try(map, "Route", "client-address", kube_keep(kube, trial))) {
         kube_set_text(proxies, "problem",
                       "proxy-real-ip-cidr or forwarded-for-header of the ConfigMap is invalid");
         kube_report(map, KUBE_ERROR, NULL, "%s", text_at(proxies, "problem"));
@@ -95,15 +87,12 @@ void nginx_publish_proxies(struct kube *kube)
 {
     json_t *wanted = graph_publish(kube->graph, KUBE_SETTINGS_KEY);
     bool is_unknown = false;
-    const char *key;
-    json_t *settings;
-    json_object_foreach(graph_published(kube->graph), key, settings)
+    KUBE_EACH_MEMBER(key, settings, graph_published(kube->graph))
     {
         /* The settings of a ConfigMap that was not found have no "proxies". */
-        is_unknown |= strncmp(key, NGINX_SETTINGS_KEY, strlen(NGINX_SETTINGS_KEY)) == 0 &&
+        is_unknown |= after(key, NGINX_SETTINGS_KEY) != NULL &&
                       (value_at(settings, "proxies") == NULL ||
                        value_at(settings, "proxies.problem") != NULL);
-        json_t *network;
         KUBE_EACH(network, value_at(settings, "proxies.networks"))
         {
             if (!kube_contains(value_at(wanted, "configMap.trustedProxies"), text_of(network))) {

@@ -9,7 +9,6 @@
 #include "node/base/url.h"
 
 #include <ctype.h>
-#include <stdlib.h>
 
 enum { URL_BYTES_MAX = 8192 };
 
@@ -46,8 +45,7 @@ static const char *decode_parameter(struct kube *kube, const char *text)
 static bool add_query(const struct source *source, const char *query, json_t *target)
 {
     struct kube *kube = source->kube;
-    const json_t *items = kube_keep(kube, kube_split(query, "&"));
-    const json_t *item;
+    const json_t *items = kube_words(kube, query, "&");
     KUBE_EACH(item, items)
     {
         const char *equals = strchrnul(text_of(item), '=');
@@ -99,7 +97,7 @@ json_t *nginx_target(const struct source *source, const char *url)
         kube_set(target, "replacePath", json_sprintf("%s%s", *path == '/' ? "" : "/", path));
     }
     if (!keeps_query) {
-        kube_append(target, "query", json_pack("{ss ss}", "action", "Delete", "name", "*"));
+        kube_add_edit(target, "query", "Delete", "*", NULL);
     }
     return add_query(source, query + (*query == '?'), target) ? target : NULL;
 }
@@ -189,7 +187,7 @@ static void add_replacement(struct source *source, const json_t *at, const char 
 static void read_cookie_rule(struct source *source, const char *name, const char *field)
 {
     const json_t *value = kube_annotation(source, name);
-    const json_t *words = kube_keep(source->kube, kube_split(text_of(value), " \t\r\n\""));
+    const json_t *words = kube_words(source->kube, text_of(value), " \t\r\n\"");
     const char *to = text_of(json_array_get(words, 1));
     if (json_array_size(words) == 2) {
         /* A cookie without a Domain belongs to the requested host. */
@@ -210,8 +208,7 @@ static void read_location_rule(struct source *source)
     if (text_is(from, "off") || text_is(from, "default") || text_is(to, "off")) {
         return;
     }
-    const char *host =
-        strncmp(to, "$scheme://", strlen("$scheme://")) == 0 ? strstr(to, "//") + 2 : "";
+    const char *host = after(to, "$scheme://") != NULL ? strstr(to, "//") + 2 : "";
     const char *path = strchr(host, '/');
     if (path != NULL && nginx_is_own_host(kube_prefix(source->kube, host, path - host))) {
         to = path;
@@ -267,13 +264,12 @@ void nginx_remove_absent_groups(json_t *spec)
     const json_t *paths = value_at(spec, "match.paths");
     const char *pattern =
         text_or(text_at(json_array_get(paths, json_array_size(paths) - 1), "match"),
-                text_is(text_at(spec, "pathType"), "Regex") ? text_at(spec, "path") : NULL);
+                text_at_is(spec, "pathType", "Regex") ? text_at(spec, "path") : NULL);
     struct regex *regex = pattern != NULL ? regex_new(pattern, false, NULL) : NULL;
     uint32_t count = regex != NULL ? regex_group_count(regex) : 0;
     regex_free(regex);
     remove_groups(spec, "redirect.url", count);
     remove_groups(spec, "rewrite.replacePath", count);
-    json_t *edit;
     KUBE_EACH(edit, value_at(spec, "rewrite.query"))
     {
         remove_groups(edit, "value", count);

@@ -44,71 +44,34 @@ static const char harmless_keys[] =
 
 /* The first pattern that matches decides. */
 static const struct setting {
-    const char *pattern;
+    const char *patterns;
     enum setting_use use;
     bool guards;        /* it can hold an access rule */
     const char *advice; /* for a key that a Route cannot express */
 } known_settings[] = {
-    {"whitelist-source-range", INHERITED, true, NULL},
-    {"allowlist-source-range", INHERITED, true, NULL},
-    {"denylist-source-range", INHERITED, true, NULL},
-    {"global-auth-*", INHERITED, true, NULL},
-    {"ssl-redirect", INHERITED, false, NULL},
-    {"force-ssl-redirect", INHERITED, false, NULL},
-    {"proxy-body-size", INHERITED, false, NULL},
-    {"proxy-connect-timeout", INHERITED, false, NULL},
-    {"proxy-read-timeout", INHERITED, false, NULL},
-    {"proxy-send-timeout", INHERITED, false, NULL},
-    {"proxy-next-upstream*", INHERITED, false, NULL},
-    {"proxy-cookie-*", INHERITED, false, NULL},
-    {"proxy-redirect-*", INHERITED, false, NULL},
-    {"custom-http-errors", INHERITED, false, NULL},
-    {"disable-proxy-intercept-errors", INHERITED, false, NULL},
-    {"load-balance", INHERITED, false, NULL},
-    {"upstream-hash-by", INHERITED, false, NULL},
-    {"service-upstream", INHERITED, false, NULL},
-    {"enable-modsecurity", VALUE, true, NULL},
-    {"enable-owasp-modsecurity-crs", VALUE, false, NULL},
-    {"modsecurity-snippet", VALUE, false, NULL},
-    {"block-cidrs", VALUE, true, NULL},
-    {"block-user-agents", VALUE, true, NULL},
-    {"block-referers", VALUE, true, NULL},
-    {"no-auth-locations", VALUE, false, NULL},
-    {"no-tls-redirect-locations", VALUE, false, NULL},
-    {"http-redirect-code", VALUE, false, NULL},
-    {"limit-*-status-code", VALUE, false, NULL},
-    {"enable-underscores-in-headers", VALUE, false, NULL},
-    {"hsts*", VALUE, false, NULL},
-    {"proxy-set-headers", VALUE, false, NULL},
-    {"add-headers", VALUE, false, NULL},
-    {"hide-headers", VALUE, false, NULL},
-    {"global-allowed-response-headers", VALUE, false, NULL},
-    {"generate-request-id", VALUE, false, NULL},
-    {"proxy-add-original-uri-header", VALUE, false, NULL},
-    {"use-gzip", VALUE, false, NULL},
-    {"gzip-types", VALUE, false, NULL},
-    {"gzip-min-length", VALUE, false, NULL},
-    {"enable-brotli", VALUE, false, NULL},
-    {"disable-access-log", VALUE, false, NULL},
-    {"allow-snippet-annotations", VALUE, false, NULL},
-    {"allow-cross-namespace-resources", VALUE, false, NULL},
-    {"proxy-stream-timeout", VALUE, false, NULL},
-    {"proxy-stream-responses", VALUE, false, NULL},
-    {"compute-full-forwarded-for", VALUE, false, NULL},
-    {"use-forwarded-headers", VALUE, true, TRUST_ADVICE},
-    {"enable-real-ip", VALUE, true, TRUST_ADVICE},
+    {"whitelist-source-range allowlist-source-range denylist-source-range global-auth-*", INHERITED,
+     true, NULL},
+    {"ssl-redirect force-ssl-redirect proxy-body-size proxy-connect-timeout proxy-read-timeout "
+     "proxy-send-timeout proxy-next-upstream* proxy-cookie-* proxy-redirect-* custom-http-errors "
+     "disable-proxy-intercept-errors load-balance upstream-hash-by service-upstream",
+     INHERITED, false, NULL},
+    {"enable-modsecurity block-cidrs block-user-agents block-referers", VALUE, true, NULL},
+    {"enable-owasp-modsecurity-crs modsecurity-snippet no-auth-locations no-tls-redirect-locations "
+     "http-redirect-code limit-*-status-code enable-underscores-in-headers hsts* proxy-set-headers "
+     "add-headers hide-headers global-allowed-response-headers generate-request-id "
+     "proxy-add-original-uri-header use-gzip gzip-types gzip-min-length enable-brotli "
+     "disable-access-log allow-snippet-annotations allow-cross-namespace-resources "
+     "proxy-stream-timeout proxy-stream-responses compute-full-forwarded-for",
+     VALUE, false, NULL},
+    {"use-forwarded-headers enable-real-ip", VALUE, true, TRUST_ADVICE},
     {"proxy-real-ip-cidr", VALUE, false, TRUST_ADVICE},
     {"use-proxy-protocol", VALUE, true,
      "make the nodes accept the PROXY protocol with listen.proxyProtocol.trusted"},
     {"ssl-protocols", VALUE, false, "set the versions in Settings.tls of Skein"},
     {"ssl-ciphers", VALUE, false, "set the ciphers in Settings.tls of Skein"},
     {"ssl-reject-handshake", VALUE, false, "set Settings.tls.strictSni of Skein"},
-    {"http-snippet", SNIPPET, true, NULL},
-    {"server-snippet", SNIPPET, true, NULL},
-    {"location-snippet", SNIPPET, true, NULL},
-    {"http-snippet*", LOST_ACCESS, true, NULL},
-    {"server-snippet*", LOST_ACCESS, true, NULL},
-    {"location-snippet*", LOST_ACCESS, true, NULL},
+    {"http-snippet server-snippet location-snippet", SNIPPET, true, NULL},
+    {"http-snippet* server-snippet* location-snippet*", LOST_ACCESS, true, NULL},
     {"plugins", LOST_ACCESS, false, NULL},
     {"stream-snippet*", LOST_ROUTING, false, NULL},
     {"[0-9]*", LOST_ROUTING, false,
@@ -119,7 +82,7 @@ static const struct setting {
 static const struct setting *find_setting(const char *key)
 {
     size_t i = 0;
-    while (i + 1 < ARRAY_LEN(known_settings) && fnmatch(known_settings[i].pattern, key, 0) != 0) {
+    while (i + 1 < ARRAY_LEN(known_settings) && !draft_is_listed(key, known_settings[i].patterns)) {
         i++;
     }
     return &known_settings[i];
@@ -132,11 +95,10 @@ static bool is_off(const json_t *value)
 
 static bool has_key(const json_t *map, bool only_guards)
 {
-    json_t *data = value_at(map, "data");
-    for (void *at = json_object_iter(data); at != NULL; at = json_object_iter_next(data, at)) {
-        const struct setting *setting = find_setting(json_object_iter_key(at));
-        if (only_guards ? setting->guards && !is_off(json_object_iter_value(at))
-                        : setting->use != IGNORED) {
+    KUBE_EACH_MEMBER(name, value, value_at(map, "data"))
+    {
+        const struct setting *setting = find_setting(name);
+        if (only_guards ? setting->guards && !is_off(value) : setting->use != IGNORED) {
             return true;
         }
     }
@@ -166,8 +128,8 @@ static const char *refusal_pattern(struct kube *kube, const char *entry)
         return len == 0 ? "" : kube_printf(kube, "(?i:\\Q%.*s\\E)", (int)len, entry);
     }
     size_t skip = entry[1] == '*' ? 2 : 1;
-    const char *whole = nginx_search_pattern(
-        kube, kube_printf(kube, "%.*s", (int)(len - skip), entry + skip), skip == 2, false);
+    const char *whole =
+        nginx_search_pattern(kube, kube_prefix(kube, entry + skip, len - skip), skip == 2, false);
     return whole != NULL ? kube_printf(kube, "(?:%s)", whole) : NULL;
 }
 
@@ -189,9 +151,8 @@ static void add_refusal(struct source *map, const char *key, const char *header,
 static void read_refusals(struct source *map, const char *key, const char *header, json_t *settings)
 {
     struct kube *kube = map->kube;
-    const json_t *entries = kube_keep(kube, kube_split(nginx_setting(map, key), ","));
+    const json_t *entries = kube_words(kube, nginx_setting(map, key), ",");
     const char *joined = "";
-    const json_t *entry;
     KUBE_EACH(entry, entries)
     {
         const char *pattern = refusal_pattern(kube, text_of(entry));
@@ -230,15 +191,11 @@ static void read_header_map(struct source *map, const char *key, bool in_request
 
 static void read_headers(struct source *map, json_t *settings)
 {
-    const json_t *names =
-        kube_keep(map->kube, kube_split(nginx_setting(map, "hide-headers"), ", "));
-    const json_t *name;
+    const json_t *names = kube_words(map->kube, nginx_setting(map, "hide-headers"), ", ");
     KUBE_EACH(name, names)
     {
-        if (!nginx_add_edit(map, settings,
-                            (struct nginx_edit){.name = text_of(name), .value = ""})) {
-            kube_report(map, KUBE_ERROR, NULL, "hide-headers: %s cannot be removed", text_of(name));
-        }
+        (void)nginx_add_edit(map, settings,
+                             (struct nginx_edit){.name = text_of(name), .value = ""});
     }
     read_header_map(map, "proxy-set-headers", true, settings);
     read_header_map(map, "add-headers", false, settings);
@@ -266,7 +223,7 @@ static void read_compression(struct source *map, json_t *settings)
     }
     json_t *trial = kube_keep(
         map->kube, json_pack("{ss s{} sO}", "host", "*", "respond", "compression", compression));
-    if (kube_validate(map, kube_document(map->kube, "Route", map->namespace_, "gzip", trial))) {
+    if (kube_try(map, "Route", "gzip", trial)) {
         kube_set(settings, "route.compression", json_incref(compression));
     }
 }
@@ -320,8 +277,9 @@ void nginx_read_settings(struct source *map, json_t *settings)
     if (data != NULL && !json_is_object(data)) {
         kube_report(map, KUBE_BLOCK, data, "data must be a mapping");
     }
-    for (void *at = json_object_iter(data); at != NULL; at = json_object_iter_next(data, at)) {
-        read_setting(map, json_object_iter_key(at), json_object_iter_value(at), settings);
+    KUBE_EACH_MEMBER(name, value, data)
+    {
+        read_setting(map, name, value, settings);
     }
     read_refusals(map, "block-user-agents", "User-Agent", settings);
     read_refusals(map, "block-referers", "Referer", settings);

@@ -147,7 +147,7 @@ const char *nginx_read_variable(struct kube *kube, const char **cursor)
 {
     size_t len = 0;
     const char *name = nginx_scan_variable(cursor, &len);
-    return kube_printf(kube, "%.*s", (int)len, name);
+    return kube_prefix(kube, name, len);
 }
 
 const char *nginx_header_of(struct kube *kube, const char *variable)
@@ -210,8 +210,7 @@ static bool add_header_list(struct source *source, const struct nginx_directive 
     for (size_t i = 1; i < line->words.count; i++) {
         const char *text = nginx_word(line, i);
         const char *colon = strchrnul(text, ':');
-        struct nginx_edit edit = {.name =
-                                      kube_printf(source->kube, "%.*s", (int)(colon - text), text),
+        struct nginx_edit edit = {.name = kube_prefix(source->kube, text, colon - text),
                                   .value = colon + strspn(colon, ": "),
                                   .in_request = in_request,
                                   .always = !in_request};
@@ -237,8 +236,8 @@ static bool read_header(struct source *source, const struct nginx_directive *lin
     if (line->has_block) {
         return false;
     }
-    if (draft_index(directive, "more_set_headers more_set_input_headers more_clear_headers "
-                               "more_clear_input_headers") >= 0) {
+    if (among(directive, "more_set_headers more_set_input_headers more_clear_headers "
+                         "more_clear_input_headers")) {
         return add_header_list(source, line, policy);
     }
     if (text_is(directive, "proxy_set_header") || text_is(directive, "grpc_set_header")) {
@@ -316,8 +315,7 @@ static bool has_valid_conditions(struct source *source, const json_t *rule)
 {
     json_t *trial = kube_keep(source->kube, json_pack("{ss s{}}", "host", "*", "respond"));
     kube_copy(trial, rule, "path pathType pathForm match");
-    return kube_validate(source,
-                         kube_document(source->kube, "Route", source->namespace_, "rule", trial));
+    return kube_try(source, "Route", "rule", trial);
 }
 
 /* Returns what the walk makes of a directive, or NULL. */
@@ -337,7 +335,7 @@ static json_t *walk_rule(const struct reader *reader, struct nginx_directive *li
         kube_set(rule, "reenters", stays ? NULL : json_true());
     }
     /* The node refuses other spellings of a path, such as //a, only for 401, 403 and 404. */
-    json_int_t status = json_integer_value(value_at(rule, "respond.status"));
+    json_int_t status = integer_at(rule, "respond.status");
     if (reader->in_location && ingress_is_local(rule) && status != 401 && status != 403 &&
         status != 404) {
         kube_set_text(rule, "pathForm", "Decoded");

@@ -33,7 +33,7 @@ static void publish_ports(struct kube *kube, const char *reference, bool is_udp)
             continue;
         }
         const char *id = kube_printf(kube, "%ld%s", port, is_udp ? "/udp" : "");
-        json_t *fact = graph_publish(kube->graph, kube_printf(kube, "stream %s", id));
+        json_t *fact = kube_publish(kube, "stream %s", id);
         kube_set_text(fact, "map", map.id);
         kube_set_text(fact, "key", key);
         kube_set_text(graph_publish(kube->graph, "class ports"), id,
@@ -65,7 +65,7 @@ void nginx_stream_task(struct kube *kube, const char *key)
                     text_at(fact, "key"));
         return;
     }
-    map.namespace_ = kube_printf(kube, "%.*s", (int)(slash - fields[0]), fields[0]);
+    map.namespace_ = kube_prefix(kube, fields[0], slash - fields[0]);
     map.controller = CONTROLLER_NGINX;
     map.is_controller_known = true;
     map.inherited = value_at(graph_any_fact(kube->graph, NGINX_SETTINGS_KEY), "values");

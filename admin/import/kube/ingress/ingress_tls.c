@@ -6,12 +6,10 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
-#include "admin/import/kube/kube_internal.h"
-
 static void set_first(json_t *positions, const char *name, size_t position)
 {
     if (json_object_get(positions, name) == NULL) {
-        (void)json_object_set_new(positions, name, json_integer((json_int_t)position));
+        put(positions, name, json_integer((json_int_t)position));
     }
 }
 
@@ -20,8 +18,6 @@ static void set_first(json_t *positions, const char *name, size_t position)
 json_t *ingress_index_tls(const struct source *source)
 {
     json_t *index = json_pack("{s{}}", "listed");
-    const json_t *entry;
-    const json_t *name;
     KUBE_EACH(entry, value_at(source->object, "spec.tls"))
     {
         if (json_array_size(value_at(entry, "hosts")) == 0) {
@@ -43,12 +39,10 @@ static const json_t *covered_hosts(struct source *source, const json_t *index)
         return value_at(index, "covered");
     }
     json_t *covered = kube_child(unconst(index), "covered");
-    const json_t *entry;
     KUBE_EACH(entry, value_at(source->object, "spec.tls"))
     {
         const json_t *names = kube_secret_names(
             kube, kube_find(kube, "Secret", source->namespace_, text_at(entry, "secretName")));
-        const json_t *name;
         KUBE_EACH(name, names)
         {
             set_first(covered, text_of(name), entry_at);
@@ -177,8 +171,8 @@ void ingress_add_tls(const struct source *source, json_t *host, json_t *spec)
     json_t *client_auth = value_at(host, "clientAuth");
     bool redirects =
         ingress_is_on(source, "force-ssl-redirect") ||
-        text_is(text_at(client_auth, "policy"), "Required") ||
-        (has_tls && ingress_is_on(source, "ssl-redirect") && !text_is(text_at(host, "name"), "*"));
+        text_at_is(client_auth, "policy", "Required") ||
+        (has_tls && ingress_is_on(source, "ssl-redirect") && !text_at_is(host, "name", "*"));
     kube_set_text(spec, "tls.termination", "Edge");
     kube_set_text(spec, "tls.insecure", redirects ? "Redirect" : "Allow");
     kube_set_text(spec, "tls.certificate", text_of(certificate));

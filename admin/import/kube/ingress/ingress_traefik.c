@@ -10,14 +10,14 @@
 
 static bool is_true(const json_t *config, const char *key)
 {
-    return text_is(text_at(config, key), "true");
+    return text_at_is(config, key, "true");
 }
 
 static bool read_redirect(struct source *source, UNUSED const char *namespace_, json_t *config)
 {
     kube_set_text(source->policy, "redirects", "always");
     kube_set_text(source->policy, "redirectStatus", is_true(config, "permanent") ? "308" : "307");
-    return text_is(text_at(config, "scheme"), "https") &&
+    return text_at_is(config, "scheme", "https") &&
            text_is(text_or(text_at(config, "port"), "443"), "443");
 }
 
@@ -139,9 +139,9 @@ static bool read_middleware(struct source *source, const struct source *object, 
         }
         bool valid = json_object_size(spec) == 1 && value_at(seen, known->type) == NULL;
         kube_set(seen, known->type, json_true());
-        for (void *at = json_object_iter(config); at != NULL;
-             at = json_object_iter_next(config, at)) {
-            valid &= draft_index(json_object_iter_key(at), known->options) >= 0;
+        KUBE_EACH_MEMBER(option, value, config)
+        {
+            valid &= among(option, known->options);
         }
         return valid && known->read(source, object->namespace_, config);
     }
@@ -172,9 +172,8 @@ void ingress_read_middlewares(struct source *source)
 {
     struct kube *kube = source->kube;
     const json_t *value = kube_annotation(source, MIDDLEWARES);
-    const json_t *names = kube_keep(kube, kube_split(text_of(value), ", \t\r\n"));
+    const json_t *names = kube_list(kube, text_of(value));
     json_t *seen = kube_keep(kube, json_object());
-    const json_t *name;
     KUBE_EACH(name, names)
     {
         const char *id = find_middleware(kube, text_of(name));
@@ -184,7 +183,7 @@ void ingress_read_middlewares(struct source *source)
             continue;
         }
         struct source object = kube_source(kube, id);
-        (void)graph_publish(kube->graph, kube_printf(kube, "users of %s", id));
+        (void)kube_publish(kube, "users of %s", id);
         if (!read_middleware(source, &object, seen)) {
             kube_report(source, KUBE_BLOCK, value,
                         MIDDLEWARES ": %s has a type, option or Secret that cannot be translated, "
@@ -209,8 +208,7 @@ void ingress_middleware_task(struct kube *kube, const char *id)
 void ingress_strip_prefix(struct source *source, const json_t *path, json_t *spec)
 {
     const char *text = text_at(spec, "path");
-    bool is_exact = text_is(text_at(spec, "pathType"), "Exact");
-    const json_t *item;
+    bool is_exact = text_at_is(spec, "pathType", "Exact");
     KUBE_EACH(item, value_at(source->policy, "stripPrefixes"))
     {
         const char *prefix = text_of(item);
