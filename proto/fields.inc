@@ -303,7 +303,7 @@ MESSAGE(forward_auth,
     FIELD(host, ADVANCED, "0.2", "The Host header of the subrequest. Default: that of the client's request.")
     FIELD(response_headers, ADVANCED, "0.2", "Headers of a 2xx response that replace the client's in the request to the endpoint. Up to 32 entries.", .count_max = 32, .is_filtered = true)
     FIELD(sign_in, ADVANCED, "0.2", "The URL or path, with variables, to redirect to after a 401. Default: relay the 401.")
-    FIELD(sign_in_parameter, ADVANCED, "0.2", "The query parameter of `signIn` that receives the requested URL. Default: `rd`.")
+    FIELD(sign_in_parameter, ADVANCED, "0.2", "The query parameter of `signIn` that receives the requested URL. With `\"\"`, `signIn` is the whole Location. Default: `rd`.")
     FIELD(timeout, ADVANCED, "0.2", "How long to wait for the service. Default: 5s. Range: 1ms to 1m.", .range_max = 60000, .range_min = 1)
     FIELD(request_headers, ADVANCED, "0.3", "Edits of the subrequest's headers. Values may contain variables such as `%{cert.subject}`. Up to 64 entries.", .count_max = 64)
     FIELD(sign_in_for, ADVANCED, "0.3", "Which clients are redirected to `signIn`. Default: `Browsers`.")

@@ -554,7 +554,7 @@ spec:
                             description: "Headers of a 2xx response that replace the client's in the request to the endpoint. Up to 32 entries."
                             items: {"type": "string"}
                           signIn: {"description": "The URL or path, with variables, to redirect to after a 401. Default: relay the 401.", "type": "string"}
-                          signInParameter: {"description": "The query parameter of `signIn` that receives the requested URL. Default: `rd`.", "type": "string"}
+                          signInParameter: {"description": "The query parameter of `signIn` that receives the requested URL. With `\"\"`, `signIn` is the whole Location. Default: `rd`.", "type": "string"}
                           timeout: {"description": "How long to wait for the service. Default: 5s. Range: 1ms to 1m.", "type": "string"}
                           requestHeaders:
                             type: "array"
