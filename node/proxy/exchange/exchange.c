@@ -457,6 +457,10 @@ void exchange_response_head(struct exchange *exchange, struct http_message *resp
     exchange_forget_replay(exchange);
     if (head->upgrade) {
         exchange->tunnel = true;
+        if (exchange->timed) { /* timeouts.request ends with the response */
+            exchange->timed = false;
+            wheel_clear(&exchange->worker->io.wheel, &exchange->timer);
+        }
         if (exchange->forwarded) {
             exchange->timeouts.client_fin_ms = 0; /* the owner applies it */
         }

@@ -62,6 +62,7 @@ def site(module_site):
             backend("web", web.address), backend("raw", raw.address), tcp_route("tcp", port, "raw"),
             route("through", "through.test", "raw", tls={"termination": "Passthrough"}),
             route("default", "a.test", "web", tls=edge),
+            route("timed", "a.test", "web", path="/timed", tls=edge, timeouts={"request": "1s"}),
             route("short", "a.test", "web", path="/short", tls=edge, timeouts=SHORT)))
         yield types.SimpleNamespace(nodes=cluster.nodes, port=port, web=web, received=received)
 
@@ -135,6 +136,14 @@ def test_the_tunnel_timeout_applies_to_tunnels_only(site):
 
     with ThreadPoolExecutor() as pool:
         list(pool.map(check, site.nodes))
+
+
+def test_a_tunnel_outlasts_the_request_timeout(site):
+    wires = [until(lambda node=node: connect(site, node, "upgrade", "/timed"), "an upgrade") for node in site.nodes]
+    for wire in wires:
+        wire.send("client closes first\n")
+        wire.sock.shutdown(socket.SHUT_WR)
+    assert [wire.rest() for wire in wires] == [b"late"] * len(wires)
 
 
 def test_the_timeouts_of_one_path_do_not_apply_to_another(site):
