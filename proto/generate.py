@@ -502,6 +502,9 @@ def definition(kind: str, plural: str, description: str, spec: Json, status: Jso
     columns = [{"name": "Accepted", "type": "string", "jsonPath": f"{accepted}.status"},
                {"name": "Reason", "type": "string", "jsonPath": f"{accepted}.reason"},
                {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}]
+    if kind == "Settings":
+        columns.insert(2, {"name": "Degraded", "type": "string",
+                           "jsonPath": '.status.conditions[?(@.type=="Degraded")].status'})
     root = typed("object", description, required=["spec"], properties={
         "apiVersion": {"type": "string"}, "kind": {"type": "string"}, "metadata": {"type": "object"}, "spec": spec,
         "status": typed("object", "Written by skein-kube.", properties=status)})

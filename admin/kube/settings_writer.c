@@ -14,7 +14,13 @@
 
 #define HTTP3_ANNOTATION "skein.dev/http3" /* the record of --http3, as version 0.3 reads it */
 
-enum { REQUEST_MS = 10000, PAUSE_MS = 1000, REFUSED_PAUSE_MS = 30000, KEY_SIZE = 96 };
+enum {
+    REQUEST_MS = 10000,
+    PAUSE_MS = 1000,
+    REFUSED_PAUSE_MS = 30000,
+    REFRESH_MS = 5000,
+    KEY_SIZE = 96
+};
 
 /* Returns a new object. key receives the name of the annotation. */
 static json_t *read_record(const struct tier *tier, char key[KEY_SIZE])
@@ -159,6 +165,7 @@ void settings_writer_want(struct settings_writer *writer, json_t *wanted)
 void settings_writer_stop(struct settings_writer *writer)
 {
     transfer_end(&writer->transfer);
+    transfer_end(&writer->status_transfer);
     writer->skips_object = false;
 }
 
@@ -212,10 +219,37 @@ static void start_write(struct settings_writer *writer, const struct remote *nod
     mem_free(tag);
 }
 
+/* The watch does not report a change of only the status, such as a Certificate that is deleted. */
+static void refresh_status(struct settings_writer *writer, const struct remote *node, uint64_t now)
+{
+    struct transfer *transfer = &writer->status_transfer;
+    json_t *object = json_object_get(writer->wanted, "object");
+    bool is_stored =
+        json_is_object(object) && writer->retry_ms == 0 && !settings_writer_is_pending(writer);
+    if (transfer->state == TRANSFER_DONE) {
+        json_t *response = transfer->status == 200 ? transfer_json(transfer) : NULL;
+        json_t *stored = writer->tier->settings;
+        if (is_stored && response != NULL &&
+            text_at_is(response, "metadata.resourceVersion",
+                       text_at(stored, "metadata.resourceVersion"))) {
+            json_object_set(stored, "status", value_child(response, "status"));
+            kube_model_settings_written(writer->tier->model, object, NULL,
+                                        value_at(stored, "status.warnings"));
+        }
+        json_decref(response);
+        transfer_end(transfer);
+    }
+    if (is_stored && transfer->state != TRANSFER_RUNNING && now >= writer->refresh_ms) {
+        writer->refresh_ms = now + REFRESH_MS;
+        transfer_start(transfer, node, "GET", NULL, REQUEST_MS, "/v1/settings/default");
+    }
+}
+
 void settings_writer_step(struct settings_writer *writer, uint64_t now)
 {
     const struct remote *node = &writer->tier->nodes[writer->tier->current];
     struct transfer *transfer = &writer->transfer;
+    refresh_status(writer, node, now);
     if (transfer->state == TRANSFER_RUNNING) {
         return;
     }

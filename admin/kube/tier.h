@@ -87,6 +87,8 @@ struct settings_writer {
     bool http3;
     json_t *wanted; /* as in kube_sink.settings */
     struct transfer transfer;
+    struct transfer status_transfer; /* reads the warnings again, from refresh_ms on */
+    uint64_t refresh_ms;
     bool is_writing;   /* the transfer is the write, and not the readiness check before it */
     bool skips_object; /* the node has just refused the Kubernetes object */
     uint64_t changes;  /* of wanted */

@@ -1,10 +1,13 @@
 """The cluster-wide kinds of skein.dev: Settings, Shard, NamespaceLimits and AddressList."""
 
+import json
+
 import pytest
 
 from fault_proxy import FaultProxy
 from gateways import open_site
 from objects import ingress, make
+from support.pki import Pki
 from support.wait import until
 
 
@@ -143,8 +146,18 @@ def test_only_a_served_ingress_has_an_address(site):
     assert has_address("web")
 
 
-def test_a_warning_about_settings_becomes_an_event(site):
+def test_a_warning_about_settings_becomes_an_event_and_a_condition(site, tmp_path):
     item = put(site, "Settings", "default", tls={"defaultCertificate": "default/absent"})
     until(lambda: any("default/absent" in event["message"] for event in site.kube.list("Event", "default")),
           "an Event names the Certificate", 60)
-    site.wait(item, Accepted=True, Degraded="True Warning")
+
+    def is_reported():
+        return "default/absent" in json.dumps(site.wait(item, Accepted=True))
+
+    site.wait(item, Degraded="True Warning")
+    leaf = Pki(tmp_path).self_signed("a.test")
+    ctl = site.tier[0].ctl
+    assert ctl("create", "certificate", "absent", "--cert", leaf.cert, "--key", leaf.key).returncode == 0
+    until(lambda: not is_reported(), "the condition no longer names the Certificate", 60)
+    assert ctl("delete", "certificate", "absent").returncode == 0
+    until(is_reported, "the condition names it again", 60)

@@ -48,7 +48,8 @@ def test_address_lists_and_redirects_see_the_client(site):
     expect(site, {"allow/": "p0", "deny/": "p0"}, f"{OUTSIDE}, {INSIDE}")
     expect(site, {"secure/": "p0"}, "https", "X-Forwarded-Proto")
     expect(site, {"secure/": 308}, "http", "X-Forwarded-Proto")
-    assert trusted(site) == ["127.0.0.0/24", "192.0.2.0/24"]
+    until(lambda: trusted(site) == ["127.0.0.0/24", "192.0.2.0/24"], "Settings has the listed proxies", 60)
+    site.tier.controller.wait_synced()
     seen = site.get("open/", **{"X-Forwarded-For": OUTSIDE, "X-Forwarded-Proto": "https"}).json()["headers"]
     assert [seen[name] for name in ("x-real-ip", "x-forwarded-proto", "x-forwarded-port")] == [OUTSIDE, "https", "443"]
 
@@ -75,7 +76,9 @@ def test_trust_in_unnamed_proxies_does_not_reach_other_routes(site, networks):
     expect(site, {"secure/": "p0"}, "https", "X-Forwarded-Proto")
     expect(site, {"secure/": 308}, "http", "X-Forwarded-Proto")
     seen = site.get("open/", **{"X-Forwarded-Proto": "https"}).json()["headers"]
-    assert [seen[name] for name in ("x-forwarded-proto", "x-scheme")] == ["https", "https"]
+    assert [seen[name] for name in ("x-forwarded-proto", "x-scheme", "x-forwarded-port")] == ["https", "https", "443"]
+    seen = site.get("open/", **{"X-Forwarded-Proto": "https", "X-Forwarded-Port": "8443"}).json()["headers"]
+    assert seen["x-forwarded-port"] == "8443"
     expect(site, {"deny/": 403, "gateway/": "p1"}, OUTSIDE)
     site.tier.controller.wait_synced()
     assert trusted(site) is None
@@ -106,6 +109,21 @@ def test_hand_written_proxies_stay_and_replace_the_default(site):
     site.tier.controller.wait_synced()
     assert trusted(site) == ["192.0.2.0/24"]
     api.write("PUT", "/v1/settings/default", {"spec": {}})
+
+
+def test_the_port_follows_the_scheme_of_a_proxy_in_settings(site):
+    def forwarded(scheme):
+        seen = site.get("open/", **{"X-Forwarded-Proto": scheme, "X-Forwarded-Port": "1"}).json()["headers"]
+        return seen["x-forwarded-proto"], int(seen["x-forwarded-port"])
+
+    node = site.tier[0]
+    configure(site, {})
+    site.expect({"open/": "p0"})
+    node.api.write("PUT", "/v1/settings/default", {"spec": {"trustedProxies": ["127.0.0.0/24"]}}, expect=(200, 201))
+    until(lambda: forwarded("https") == ("https", 443), "the pod gets the port of HTTPS", 60)
+    assert forwarded("http") == ("http", node.http_port)
+    node.api.write("PUT", "/v1/settings/default", {"spec": {}})
+    until(lambda: forwarded("https") == ("http", node.http_port), "the client is no longer trusted", 60)
 
 
 @pytest.mark.parametrize("data", [{"proxy-real-ip-cidr": "balancer"}, {"forwarded-for-header": "a b"}])

@@ -81,9 +81,14 @@ void kube_settings_object_task(struct kube *kube, const char *id)
     } else if (value_at(result, "refusal") != NULL) {
         kube_report(&source, KUBE_BLOCK, NULL, "%s", text_at(result, "refusal"));
     } else {
+        const char *all = "";
         KUBE_EACH(warning, value_at(result, "warnings"))
         {
+            all = kube_printf(kube, "%s%s%s", all, *all != '\0' ? "; " : "", text_of(warning));
             kube_report_as(&source, "Warning", KUBE_NOTE, NULL, "%s", text_of(warning));
+        }
+        if (*all != '\0') {
+            kube_fault(kube_status_fact(&source), "Degraded", "Warning", all);
         }
     }
 }
@@ -109,8 +114,9 @@ void kube_cluster_status(const struct report *report, json_t *status)
 {
     KUBE_EACH_MEMBER(message, reason, value_at(report->facts, "problems"))
     {
-        kube_fault(report->facts, text_is(text_of(reason), "Warning") ? "Degraded" : "Accepted",
-                   text_of(reason), message);
+        if (!text_is(text_of(reason), "Warning")) {
+            kube_fault(report->facts, "Accepted", text_of(reason), message);
+        }
     }
     if (value_at(report->facts, "pending") == NULL) {
         kube_set_conditions(report, status, report->old, report->facts, "Accepted Degraded");

@@ -54,6 +54,40 @@ static bool is_relayed(const json_t *spec)
     return keyword_matches(termination, "Passthrough") || text_is(termination, "Stream");
 }
 
+/* A sticky cookie names an endpoint of one Backend, so two Backends would overwrite each other's.
+ */
+static void separate_cookie(struct source *source, const json_t *at, json_t *host, json_t *spec)
+{
+    struct kube *kube = source->kube;
+    const char *name = text_at(spec, "sticky.cookie");
+    json_t *targets = value_at(spec, "to");
+    if (*name == '\0' || targets == NULL) {
+        return;
+    }
+    const char *key = kube_printf(kube, "%s %s", name, text_or(text_at(spec, "sticky.path"), "/"));
+    json_t *backends = kube_keep(kube, json_array());
+    const json_t *holders = json_object_get(value_at(host, "cookies"), key);
+    bool is_shared = holders == NULL;
+    KUBE_EACH(target, targets)
+    {
+        const char *id = kube_printf(kube, "%s/%s",
+                                     text_or(text_at(target, "namespace"), kube_home(source, host)),
+                                     text_at(target, "backend"));
+        (void)json_array_append_new(backends, json_string(id));
+        is_shared |= kube_contains(holders, id);
+    }
+    if (!is_shared) {
+        const char *hash = kube_stable_name(kube, "", text_of(json_array_get(backends, 0)));
+        const char *own = kube_printf(kube, "%.50s%.7s", name, hash);
+        kube_report(source, KUBE_NOTE, at, "another Service has the cookie %s, so this one gets %s",
+                    name, own);
+        kube_set_text(spec, "sticky.cookie", own);
+    } else if (holders == NULL &&
+               (value_at(spec, "match") == NULL || !text_is(source->kind, "Ingress"))) {
+        put(kube_child(host, "cookies"), key, json_incref(backends)); /* not for a canary */
+    }
+}
+
 static bool emit(struct source *source, const json_t *at, json_t *host, json_t *spec,
                  json_t *labels)
 {
@@ -75,6 +109,7 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
         kube_document(kube, "Route", namespace_, name, kube_keep(kube, json_deep_copy(spec)));
     kube_set(route, "metadata.labels", json_incref(labels));
     ingress_apply_class(source, value_at(route, "spec"));
+    separate_cookie(source, at, host, value_at(route, "spec"));
     if (!is_relayed(spec)) {
         ingress_apply_proxies(source, value_at(route, "spec"));
     }

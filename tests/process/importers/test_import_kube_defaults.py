@@ -68,6 +68,13 @@ def test_each_path_has_its_own_cookie():
     assert [spec["sticky"]["path"] for spec in specs(result, "Route") if "to" in spec] == list(cases.values())
 
 
+def test_two_services_do_not_share_a_cookie():
+    annotations = {"affinity": "cookie", "session-cookie-path": "/"}
+    result = run([ingress(f"i{at}", "a.test", f"/{at}", to, annotations=annotations) for at, to in enumerate("abab")])
+    names = [spec["sticky"]["cookie"] for spec in specs(result, "Route") if "to" in spec]
+    assert names[0] == names[2] == "INGRESSCOOKIE" and names[1] == names[3] != names[0]
+
+
 def test_a_target_port_and_a_canary_without_pods(site):
     by_target = ingress("target", "target.test")
     by_target["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["port"]["number"] = 8080

@@ -12,6 +12,7 @@
 #include "admin/import/kube/ingress/ingress.h"
 
 #include "node/base/cidr.h"
+#include "proto/validate/checks.h"
 
 #define TRUSTING_KEY "trusting ConfigMaps"
 #define NODES_KEY    "nodes"
@@ -130,11 +131,37 @@ const char *ingress_why_client_is_unknown(const struct source *source)
     return text_or(text_at(proxies, "problem"), NULL);
 }
 
+/* The pod gets the scheme that a proxy reports, and must not get the node's plaintext port too. */
+static void add_https_port(const struct source *source, const json_t *proxies, json_t *spec)
+{
+    struct kube *kube = source->kube;
+    json_t *edits = value_at(spec, "headers.request");
+    bool replaces = text_at_is(spec, "forwarded", "Replace");
+    if (!kube->live || !text_is(source->kind, "Ingress") || edits == NULL ||
+        json_array_size(edits) == HEADER_ACTIONS_MAX ||
+        !(replaces ? nodes_say(kube, "hasOwnProxies")
+                   : value_at(proxies, "readsScheme") != NULL &&
+                         value_at(proxies, "networks") == NULL) ||
+        !kube_nodes_support(kube, CAPABILITY_ROUTE_SCHEME)) {
+        return;
+    }
+    json_t *edit = json_pack("{ss ss s{}}", "name", "X-Forwarded-Port", "value", "443", "when");
+    json_t *when = value_at(edit, "when");
+    (void)match_add_value(when, "values", "%{scheme}", "Exact", "https", false);
+    (void)match_add_value(when, "headers", "X-Forwarded-Proto", "Exact", "https", true);
+    if (!replaces) {
+        put(match_add_value(when, "headers", "X-Forwarded-Port", "Present", NULL, false), "invert",
+            json_true());
+    }
+    (void)json_array_insert_new(edits, 0, edit);
+}
+
 void ingress_apply_proxies(const struct source *source, json_t *spec)
 {
     struct kube *kube = source->kube;
     const json_t *proxies = value_at(source->settings, "proxies");
     json_t *client = value_at(proxies, "client");
+    add_https_port(source, proxies, spec);
     if ((proxies == NULL && value_at(source->fact, "class.listeners") == NULL) ||
         value_at(spec, "clientAddress") != NULL) {
         return;

@@ -148,7 +148,7 @@ spec:
                       client: {"description": "No progress by the client during a request or response. Default: 30s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                       server: {"description": "No progress by the endpoint. Default: 30s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                       tunnel: {"description": "No traffic in either direction on an upgraded, passthrough or TCP connection. Default: 1h. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
-                      request: {"description": "The whole request and response. Default: no limit. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
+                      request: {"description": "The whole request and response. An upgraded connection outlasts it. Default: no limit. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                       queue: {"description": "Waiting for a free slot at an endpoint. Default: 5s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                       clientFin: {"description": "No traffic after the client half-closed. Default: `tunnel` for tunnels and TCP, otherwise 1s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                       serverFin: {"description": "No traffic after the endpoint half-closed. Default: `tunnel` for tunnels and TCP, otherwise 1s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}

@@ -23,6 +23,9 @@ spec:
     - name: "Reason"
       type: "string"
       jsonPath: ".status.conditions[?(@.type==\"Accepted\")].reason"
+    - name: "Degraded"
+      type: "string"
+      jsonPath: ".status.conditions[?(@.type==\"Degraded\")].status"
     - name: "Age"
       type: "date"
       jsonPath: ".metadata.creationTimestamp"
@@ -49,7 +52,7 @@ spec:
                   client: {"description": "No progress by the client during a request or response. Default: 30s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                   server: {"description": "No progress by the endpoint. Default: 30s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                   tunnel: {"description": "No traffic in either direction on an upgraded, passthrough or TCP connection. Default: 1h. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
-                  request: {"description": "The whole request and response. Default: no limit. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
+                  request: {"description": "The whole request and response. An upgraded connection outlasts it. Default: no limit. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                   queue: {"description": "Waiting for a free slot at an endpoint. Default: 5s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                   clientFin: {"description": "No traffic after the client half-closed. Default: `tunnel` for tunnels and TCP, otherwise 1s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
                   serverFin: {"description": "No traffic after the endpoint half-closed. Default: `tunnel` for tunnels and TCP, otherwise 1s. Range: 1ms to 24d20h31m23s647ms.", "type": "string"}
@@ -151,7 +154,7 @@ spec:
                 type: "object"
                 x-kubernetes-preserve-unknown-fields: true
                 properties:
-                  headerBytes: {"description": "The largest request head; larger ones get 431. Default: 32,768. Range: 4,096 to 1 MiB.", "x-kubernetes-int-or-string": true}
+                  headerBytes: {"description": "The largest request head; larger ones get 431. A value above 64 KiB acts as 64 KiB. Default: 32,768. Range: 4,096 to 1 MiB.", "x-kubernetes-int-or-string": true}
                   headerCount: {"description": "The most request headers; more get 431. Default: 128. Range: 16 to 1,024.", "type": "integer", "minimum": 16, "maximum": 1024}
                   uriBytes: {"description": "The longest request target; longer ones get 414. Default: 8,192. Range: 256 to 65,536.", "x-kubernetes-int-or-string": true}
                   bodyBytes: {"description": "The largest request body; larger ones get 413. Default: no limit.", "x-kubernetes-int-or-string": true}
