@@ -11,10 +11,11 @@
 #include <jansson.h>
 
 enum {
-    IMPORT_BYTES_MAX = 32 << 20, /* of all input files together */
-    IMPORT_NAME_SIZE = 64,       /* of a name from import_name, including the NUL */
-    IMPORT_COLUMNS = 116,        /* of the YAML of a named import */
-    IMPORT_OWN_NAME_MAX = 32,    /* bytes of import.name */
+    IMPORT_BYTES_MAX = 32 << 20,   /* of all input files together */
+    IMPORT_HEAD_BYTES_MAX = 65536, /* of a request; a node reads no more, whatever Settings say */
+    IMPORT_NAME_SIZE = 64,         /* of a name from import_name, including the NUL */
+    IMPORT_COLUMNS = 116,          /* of the YAML of a named import */
+    IMPORT_OWN_NAME_MAX = 32,      /* bytes of import.name */
 };
 
 enum import_level {

@@ -11,6 +11,7 @@
 
 enum {
     ALIASES_MAX = 32,
+    HOST_CONDITION_PRIORITY = 1000,
     COMPARED_ROUTES_MAX = 2000, /* each pair is compared; a longer table is simply numbered */
 };
 
@@ -159,6 +160,12 @@ static bool precedes(const struct row *a, const struct row *b)
     return a->is_literal && b->is_literal && strlen(a->path) > strlen(b->path);
 }
 
+static bool tests_host(struct draft *draft, const struct row *row)
+{
+    return draft_is_listed(draft_to_lower(unconst(draft_dump(draft, value_at(row->spec, "match")))),
+                           "*\"name\":\"host\"* *%{host* *.host[:}]* *%{tls.servername}*");
+}
+
 /* Routes with equal fields still differ if they use their match, or have a cache or counters. */
 static bool acts_alike(struct draft *draft, const struct row *a, const struct row *b)
 {
@@ -172,7 +179,7 @@ static bool acts_alike(struct draft *draft, const struct row *a, const struct ro
     }
     const char *text = draft_dump(draft, specs[0]);
     (void)json_object_del(specs[0], "match");
-    bool alike = json_equal(specs[0], specs[1]);
+    bool alike = json_equal(specs[0], specs[1]) && !tests_host(draft, a);
     for (size_t i = 0; i < ARRAY_LEN(own); i++) {
         alike &= strstr(text, own[i]) == NULL;
     }
@@ -198,6 +205,17 @@ static void simplify(struct draft *draft, struct row *rows, size_t count)
                 is_next = false;
             }
         }
+    }
+}
+
+/* Hosts that only a condition selects share "*" with the default routes of other imports. */
+static void prefer_host_conditions(struct draft *draft, struct row *rows, size_t count)
+{
+    while (count > 0 && (rows[count - 1].is_dropped || !tests_host(draft, &rows[count - 1]))) {
+        count--;
+    }
+    for (size_t i = 0; i < count; i++) {
+        rows[i].priority += HOST_CONDITION_PRIORITY;
     }
 }
 
@@ -298,6 +316,9 @@ static void emit_table(const struct route_table *table)
     }
     if (import->name != NULL && count <= COMPARED_ROUTES_MAX) {
         simplify(import->draft, rows, count);
+    }
+    if (import->name != NULL && same(text_of(json_array_get(table->hosts, 0)), "*")) {
+        prefer_host_conditions(import->draft, rows, count);
     }
     bool has_refusal = false;
     for (size_t i = 0; i < count; i++) {

@@ -27,6 +27,7 @@ struct import_check {
     json_t *claims;     /* the set of their hosts and ports */
     json_t *ports;      /* the name of each Listener, to its port */
     json_t *used;       /* the set of Listeners that routes outside the manifest name */
+    json_t *shared;     /* those of them that another import uses, to its name */
     json_t *findings;   /* "Kind id" of a stored object, to [enum finding, subject] */
 };
 
@@ -37,6 +38,7 @@ enum finding {
     FOUND_USER,        /* such an import wrote it, and it uses a Backend of the manifest */
     FOUND_UNNAMED,     /* such an import wrote it */
     FOUND_NEIGHBOR,    /* it has a host of the manifest, and another origin */
+    FOUND_FOREIGN,     /* another import has it, and the selector would prune it */
     FOUND_LOW_LIMIT,   /* Settings lacks a value that an import without a name needs */
 };
 
@@ -184,6 +186,7 @@ struct import_check *import_check_new(struct write *write, bool adopts)
                                    .claims = json_object(),
                                    .ports = json_object(),
                                    .used = json_object(),
+                                   .shared = json_object(),
                                    .findings = json_object()};
     view->ops->each_stored(view->ctx, kind_by_name("Listener"), "", note_port, check->ports);
     for (size_t i = 0; i < requests->count; i++) {
@@ -203,8 +206,8 @@ struct import_check *import_check_new(struct write *write, bool adopts)
 void import_check_free(struct import_check *check)
 {
     if (check != NULL) {
-        json_t *parts[] = {check->names, check->namespaces, check->claims,
-                           check->ports, check->used,       check->findings};
+        json_t *parts[] = {check->names, check->namespaces, check->claims,  check->ports,
+                           check->used,  check->shared,     check->findings};
         for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
             json_decref(parts[i]);
         }
@@ -292,9 +295,25 @@ bool import_check_examine(struct import_check *check, const struct object *objec
                                       finding);
     const Skein__RouteSpec *spec = (const void *)object->message->spec;
     for (size_t i = 0; is_route(object->kind) && i < spec->n_listeners; i++) {
+        const char *owner = import_of(object->message);
         add_to(check->used, spec->listeners[i]);
+        if (owner != NULL && json_object_get(check->names, owner) == NULL) {
+            (void)json_object_set_new(check->shared, spec->listeners[i], json_string(owner));
+        }
     }
     return false;
+}
+
+void import_check_pruned(struct import_check *check, const struct object *object)
+{
+    const char *owner = import_of(object->message);
+    char key[KEY_SIZE];
+    if (owner != NULL && object->kind->namespaced && json_object_size(check->names) == 1 &&
+        json_object_get(check->names, owner) == NULL) {
+        (void)json_object_set_new_nocheck(check->findings,
+                                          finding_key(object->kind, object->id, key),
+                                          json_pack("[is]", FOUND_FOREIGN, owner));
+    }
 }
 
 void import_check_forget(struct import_check *check, const struct kind *kind, const char *id)
@@ -360,6 +379,14 @@ static bool check_owner(void *arg, const struct object *stored)
     const char *ours = import_of(request->message);
     bool is_ours = theirs == NULL ? ours == NULL || state->check->adopts
                                   : ours != NULL && strcmp(ours, theirs) == 0;
+    if (state->exists && is_ours && theirs != NULL && is_listener(request->kind) &&
+        json_object_get(state->check->shared, request->id) != NULL &&
+        !share_listener(request, stored)) {
+        problem_add(state->problem, request->label, plan_request_members(request),
+                    "the import \"%s\" also uses this Listener; apply both manifests together, "
+                    "with the Listener in one of them",
+                    text_of(json_object_get(state->check->shared, request->id)));
+    }
     if (!state->exists || is_ours ||
         (is_listener(request->kind) && share_listener(request, stored))) {
         return false;
@@ -438,6 +465,12 @@ int import_check_finish(struct import_check *check, struct problem *problem, str
                         "%s serves %s, and seems to be from an import without --name; delete it, "
                         "or replace it with --prune and --adopt",
                         json_object_iter_key(at), text_of(json_array_get(finding, 1)));
+        } else if (type_of(finding) == FOUND_FOREIGN) {
+            problem_add(problem, "", NULL,
+                        "the selector would delete %s of the import \"%s\"; use " IMPORT_LABEL
+                        "=%s",
+                        json_object_iter_key(at), text_of(json_array_get(finding, 1)),
+                        json_object_iter_key(json_object_iter(check->names)));
         }
     }
     return problem->total == 0

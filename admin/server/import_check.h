@@ -18,6 +18,8 @@ bool import_check_examines(const struct kind *kind);
 /* Examines a stored object that the write neither names nor prunes. Returns true if the write has
  * to delete it. */
 bool import_check_examine(struct import_check *check, const struct object *object);
+/* Notes a stored object that the selector prunes. */
+void import_check_pruned(struct import_check *check, const struct object *object);
 /* Drops the finding about an object that has changed. A NULL kind drops all findings. */
 void import_check_forget(struct import_check *check, const struct kind *kind, const char *id);
 

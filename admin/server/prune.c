@@ -129,6 +129,9 @@ static bool examine(void *arg, const struct object *object)
         forget(pruning, object->kind, object->id);
         json_t *ids = json_object_get(pruning->found, object->kind->name);
         pruning->count += json_object_set_nocheck(ids, object->id, json_true()) == 0;
+        if (imports != NULL) {
+            import_check_pruned(imports, object);
+        }
     }
     return false;
 }

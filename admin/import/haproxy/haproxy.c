@@ -22,8 +22,8 @@ static void read_limit(struct config *config, struct line *line)
         const char *field;
         long usual; /* the larger of the two routers' defaults */
         long most;
-    } limits[] = {{"tune.bufsize", "limits.headerBytes", 32768, 1 << 20},
-                  {"tune.bufsize", "limits.uriBytes", 16384, 65536},
+    } limits[] = {{"tune.bufsize", "limits.headerBytes", 32768, IMPORT_HEAD_BYTES_MAX},
+                  {"tune.bufsize", "limits.uriBytes", 16384, IMPORT_HEAD_BYTES_MAX},
                   {"tune.http.maxhdr", "limits.headerCount", 128, 1024}};
     char *unit = NULL;
     long value = strtol(word(line, 1), &unit, 10);
@@ -34,6 +34,10 @@ static void read_limit(struct config *config, struct line *line)
         if (same(word(line, 0), limits[i].keyword) && value > limits[i].usual) {
             import_need_setting(config->import, limits[i].field, MIN(value, limits[i].most));
             line->used = true;
+        }
+        if (same(word(line, 0), limits[i].keyword) && value > limits[i].most) {
+            DIFFERS(config, line, "%s is above Skein's maximum of %ld; larger requests are refused",
+                    limits[i].keyword, limits[i].most);
         }
     }
 }

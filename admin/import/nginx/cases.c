@@ -39,6 +39,7 @@ struct leaf {
     size_t shared;   /* the assumptions that the previous leaf has too */
     bool reads_path; /* its spec depends on how the path was matched */
     bool reads_values;
+    const struct scope *server;
     const char *cache_key; /* routes have separate caches, so different keys need two routes */
 };
 
@@ -631,6 +632,7 @@ static struct leaf *run_case(struct config *config, const struct socket *socket,
     walk.trail = trail;
     ngx_walk(&walk);
     struct leaf *leaf = NEW(config, struct leaf);
+    leaf->server = walk.server;
     leaf->reads_values = walk.uses_value_groups;
     leaf->reads_path =
         walk.used_step != NULL || value_at(walk.spec, "rewrite.replacePrefix") != NULL;
@@ -660,6 +662,9 @@ static size_t count_assumed(const struct list *choices)
 static bool treat_alike(struct config *config, const struct leaf *one, const struct leaf *other)
 {
     static const char *const fields[] = {"path", "pathType", "pathForm", "match.paths"};
+    if (IS_NAMED(config) && one->server != other->server) {
+        return false; /* the default routes of another import can come between them */
+    }
     bool has_same_path = IS_NAMED(config);
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
         const json_t *left = value_at(one->match, fields[i]);

@@ -177,36 +177,27 @@ static const char *check_arguments(const struct row *row, const struct nginx_dir
     return NULL;
 }
 
+enum { DEFAULT_HEAD_BYTES = 32768, DEFAULT_TARGET_BYTES = 8192 };
+
 /* Skein limits the request's head for all routes together, in Settings. */
 static void need_header_limits(struct config *config, const struct nginx_directive *directive)
 {
-    static const struct {
-        const char *field;
-        long long usual;
-        long long most;
-    } limits[] = {{"headerBytes", 32768, 1 << 20}, {"uriBytes", 8192, 65536}};
-    long long size = MIN(ngx_bytes(LAST_WORD(directive)), INT32_MAX);
+    long long line = MIN(ngx_bytes(LAST_WORD(directive)), INT32_MAX);
     long long count = directive->words.count == 3 ? draft_number(WORD(directive, 1)) : 1;
-    const long long sizes[] = {size * MIN(count, INT32_MAX), size};
-    const char *fields = "";
-    for (size_t i = 0; i < ARRAY_LEN(limits); i++) {
-        long long value = MIN(sizes[i], limits[i].most);
-        if (sizes[i] > value) {
-            DIFFERS(config, directive, "%s allows %lld bytes, but limits.%s can be at most %lld",
-                    WORD(directive, 0), sizes[i], limits[i].field, value);
-        }
-        if (value > limits[i].usual) {
-            import_need_setting(config->import, TEXT(config, "limits.%s", limits[i].field), value);
-            fields = TEXT(config, "%s%s%s: %lld", fields, *fields != '\0' ? ", " : "",
-                          limits[i].field, value);
-        }
-    }
-    if (*fields != '\0') {
-        NOTE(config, directive,
-             "%s needs larger limits: skeinctl patch settings default -p '{spec: {limits: {%s}}}'",
-             WORD(directive, 0), fields);
+    if (line * count > IMPORT_HEAD_BYTES_MAX) {
+        DIFFERS(config, directive,
+                "%s allows a head of %lld bytes, but one above 64 KiB gets 431; if none is that "
+                "large, write large_client_header_buffers 2 32k",
+                WORD(directive, 0), line * count);
     } else if (directive->words.count == 3) {
         NOTE(config, directive, "%s is left out; the limits of Settings apply", WORD(directive, 0));
+    }
+    if (line * count > DEFAULT_HEAD_BYTES) {
+        import_need_setting(config->import, "limits.headerBytes",
+                            MIN(line * count, IMPORT_HEAD_BYTES_MAX));
+    }
+    if (line > DEFAULT_TARGET_BYTES) {
+        import_need_setting(config->import, "limits.uriBytes", MIN(line, IMPORT_HEAD_BYTES_MAX));
     }
 }
 

@@ -27,18 +27,22 @@ static struct route_table *derive(struct config *config, const struct socket *so
 {
     const struct scope *server = draft_find(socket->hosts, host);
     server = server != NULL ? server : socket->default_server;
-    json_t *tls = socket->tls ? ngx_server_tls(config, server) : NULL;
+    /* Servers with a pattern as their name share the TLS settings of "*". */
+    bool rejects = socket->tls && IS_NAMED(config) &&
+                   ngx_is_on(server, "ssl_reject_handshake", false) &&
+                   (socket->patterns.count == 0 || !same(host, "*"));
+    json_t *tls = socket->tls && !rejects ? ngx_server_tls(config, server) : NULL;
     struct list results = {0};
     if (socket->tls && tls == NULL) {
         struct result *refusal = NEW(config, struct result);
         *refusal = (struct result){KEEP(config, json_pack("{s{si}}", "respond", "status", 503)),
                                    server->directive};
         PUSH(config, &results, refusal);
-        tls = KEEP(config, json_pack("{ss}", "termination", "Edge"));
+        tls = KEEP(config, json_pack("{ss}", "termination", rejects ? "Passthrough" : "Edge"));
     } else {
         results = ngx_cases(config, socket, host);
     }
-    if (socket->tls && ngx_setting(server, "ssl_certificate") == NULL) {
+    if (socket->tls && !rejects && ngx_setting(server, "ssl_certificate") == NULL) {
         const json_t *shared = ngx_server_tls(config, socket->default_server);
         put(tls, "certificate", json_incref(json_object_get(shared, "certificate")));
     }
@@ -46,7 +50,7 @@ static struct route_table *derive(struct config *config, const struct socket *so
     const char *name = ngx_value(server, "server_name", "");
     table->site = among(name, " _ *") ? NULL : name;
     table->server = server;
-    table->refuses_trace = true;
+    table->refuses_trace = !rejects;
     for (size_t i = 0; i < results.count; i++) {
         const struct result *result = results.items[i];
         route_table_add(table, result->spec, result->at->place);

@@ -152,6 +152,8 @@ def test_imports_share_a_listener_until_the_last_one_leaves(site):
     keys = "ssl_certificate site.pem; ssl_certificate_key site.pem;"
     secure = server("b.test", location("/") + keys, port, "ssl")
     assert 'the import "one" has a different object' in replace(site, secure, "two", code=1)
+    first = server("a.test", location("/") + keys, port, "ssl")
+    assert 'the import "two" also uses this Listener' in replace(site, first, "one", code=1)
     removal = json.dumps(manifest(site, server("a.test", location("/"), port), "one"))
     assert "routes outside this manifest use the Listener" in site.node.ctl("delete", "-f", "-", stdin=removal).stderr
 
@@ -161,6 +163,24 @@ def test_imports_share_a_listener_until_the_last_one_leaves(site):
     replace(site, server("b.test", location("/")), "two")
     replace(site, server("a.test", location("/")), "one")
     assert site.node.api.list("listeners") == []
+
+
+def test_a_default_server_does_not_take_the_patterns_of_another_import(site):
+    blog = server("b.test", location("/")) + f"server {{ server_name ~^u\\d+\\.test$; {location('/')} }}"
+    replace(site, server("a.test", location("/") + "location = /in { return 410; } location ~ x { return 409; }"), "one")
+    replace(site, blog, "two")
+    assert [reached(site, host, path) for host in ("u1.test", "a.test") for path in ("/in", "/x")] == [
+        "b", "b", 410, 409]
+
+
+def test_a_wide_selector_does_not_prune_another_import_and_a_label_removes_one(site):
+    replace(site, OPEN, "shop")
+    blog = manifest(site, server("b.test", location("/")), "blog")
+    assert 'of the import "shop"; use' in apply(site, blog, "--prune", "-l", "skein.dev/import", code=1)
+    listed = site.node.ctl("get", "routes,tcproutes,udproutes,backends,policies,certificates,addresslists", "-A",
+                           "-l", "skein.dev/import=shop", "-o", "yaml")
+    assert site.node.ctl("delete", "-f", "-", stdin=listed.stdout).returncode == 0, listed.stderr
+    assert stored(site) == {}
 
 
 def test_a_route_of_another_namespace_blocks_nothing(site):
@@ -181,7 +201,7 @@ def test_an_import_in_parts_says_what_was_not_checked(site):
 def test_limits_that_the_input_needs(site):
     objects = manifest(site, OPEN, "shop")
     next(item for item in objects if item["kind"] == "Route")["metadata"]["annotations"] = {
-        "skein.dev/needs-settings": "limits.headerBytes=262144,limits.uriBytes=65536"}
+        "skein.dev/needs-settings": "limits.headerBytes=65536,limits.uriBytes=65536"}
     patch = apply(site, objects, code=1).split("-p '")[1].split("'")[0]
     assert site.node.ctl("patch", "settings", "default", "-p", patch).returncode == 0
     apply(site, objects)

@@ -127,7 +127,7 @@ def test_a_sign_in_page_without_a_redirect_stays_with_nginx():
     ("auth_basic a; auth_basic_user_file users; error_page 401 =403 /no.html;", "cannot change the status 401"),
     ("proxy_pass_request_body off;", "without its body"),
     ("location /x/ { rewrite ^/x/(.*) /$1 last; }", "gets 500"),
-    ("large_client_header_buffers 4 128k;", "at most 65536")])
+    ("large_client_header_buffers 4 128k;", "above 64 KiB")])
 def test_a_changed_status_is_an_error_of_a_named_import(site, text, cause):
     text = bound(server(f"{text} location / {{ proxy_pass http://@a; }}"), [8080])
     assert site.run_import(text).returncode == 0
@@ -137,9 +137,19 @@ def test_a_changed_status_is_an_error_of_a_named_import(site, text, cause):
 
 @BOTH_MODES
 def test_larger_header_buffers_need_settings(options):
-    result = translate("server { large_client_header_buffers 4 64k; location / { proxy_pass http://app; } }", *options)
-    assert result.returncode == 0 and "limits.headerBytes=262144,limits.uriBytes=65536" in result.stdout
-    assert "patch settings default -p '{spec: {limits: {headerBytes: 262144, uriBytes: 65536}}}'" in result.stderr
+    for buffers, code in (("2 32k", 0), ("4 32k", 1 if options else 0)):
+        result = translate(f"server {{ large_client_header_buffers {buffers}; return 204; }}", *options)
+        assert result.returncode == code and "limits.headerBytes=65536,limits.uriBytes=32768" in result.stdout
+        assert ("one above 64 KiB gets 431" in result.stderr) == (buffers == "4 32k")
+
+
+def test_a_rejected_handshake(site):
+    text = http_block("""server { listen @0 ssl default_server; ssl_reject_handshake on; }
+        server { listen @0 ssl; server_name a.test; ssl_certificate site.pem; ssl_certificate_key site.pem;
+                 return 204; }""")
+    with site.both(text, 1, NAMED) as outcome:
+        assert [outcome(0, secure=True, server_name=name) for name in ("a.test", "b.test", "")] == [
+            204, "closed", "closed"]
 
 
 @pytest.mark.parametrize("options, text", [
