@@ -433,6 +433,32 @@ static json_t *find_missing_setting(const struct import_check *check, const char
                               patch);
 }
 
+/* Whether `port` is the same port as `all`, or that port of one address. */
+static bool is_within(const char *port, const char *all)
+{
+    size_t len = strlen(all);
+    return strncmp(port, all, len) == 0 && (port[len] == '\0' || port[len] == ' ');
+}
+
+/* The object could not open its port beside a Listener that stays for another import. */
+static void check_port(const struct import_check *check, const struct plan_request *request,
+                       struct problem *problem)
+{
+    json_t *own = port_of(request->message);
+    for (void *at = json_object_iter(check->shared); at != NULL;
+         at = json_object_iter_next(check->shared, at)) {
+        const char *name = json_object_iter_key(at);
+        const char *port = json_string_value(json_object_get(check->ports, name));
+        if (port != NULL && (is_within(port, text_of(own)) || is_within(text_of(own), port)) &&
+            plan_requests_find(&check->write->requests, kind_by_name("Listener"), name) == NULL) {
+            problem_add(problem, request->label, plan_request_members(request),
+                        "the import \"%s\" uses %s through the Listener %s",
+                        text_of(json_object_iter_value(at)), port, name);
+        }
+    }
+    json_decref(own);
+}
+
 int import_check_finish(struct import_check *check, struct problem *problem, struct err_info *err)
 {
     const struct view *view = &check->write->call->admin->view;
@@ -446,6 +472,10 @@ int import_check_finish(struct import_check *check, struct problem *problem, str
         struct owner_check state = {check, request, problem, false};
         view->ops->each_stored(view->ctx, request->kind, request->id, check_owner, &state);
         check->creates |= !state.exists && import_check_examines(request->kind);
+        if (!state.exists && check->is_named && request->message != NULL &&
+            (is_listener(request->kind) || kind_is_port_route(request->kind))) {
+            check_port(check, request, problem);
+        }
         const char *needs =
             request->message != NULL ? annotation_of(request->message, NEEDS_ANNOTATION) : NULL;
         json_t *missing = needs != NULL ? find_missing_setting(check, needs) : NULL;

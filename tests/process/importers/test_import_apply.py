@@ -154,6 +154,8 @@ def test_imports_share_a_listener_until_the_last_one_leaves(site):
     assert 'the import "one" has a different object' in replace(site, secure, "two", code=1)
     first = server("a.test", location("/") + keys, port, "ssl")
     assert 'the import "two" also uses this Listener' in replace(site, first, "one", code=1)
+    everywhere = server("a.test", location("/"), port).replace(f"127.0.0.1:{port}", str(port))
+    assert f'the import "two" uses TCP port {port}' in replace(site, everywhere, "one", code=1)
     removal = json.dumps(manifest(site, server("a.test", location("/"), port), "one"))
     assert "routes outside this manifest use the Listener" in site.node.ctl("delete", "-f", "-", stdin=removal).stderr
 
