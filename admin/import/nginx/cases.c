@@ -448,7 +448,7 @@ static bool is_excluded(struct config *config, const struct test *test, struct l
     for (size_t i = 0; i < choices.count && !found; i++) {
         const struct choice *choice = choices.items[i];
         const struct test *other = choice->test;
-        if (choice->verdict != ASSUMED) {
+        if (choice->verdict != ASSUMED || other == NULL) {
             continue;
         }
         found = test->family != NULL && test->family == other->family;

@@ -115,7 +115,8 @@ static void check_refusal(struct walk *walk, long status, const char *cause)
     }
     const struct scope *target = is_url(page) ? NULL : ngx_locate(walk, LAST_WORD(page));
     if (page_status(walk, page, status) < 400 ||
-        (*LAST_WORD(page) == '@' && only_return(target) == NULL && ngx_find_pass(target) != NULL)) {
+        (target != NULL && *LAST_WORD(page) == '@' && only_return(target) == NULL &&
+         ngx_find_pass(target) != NULL)) {
         LOST(walk->config, page,
              "error_page cannot redirect the requests that %s refuses; they get %ld", cause,
              status);
@@ -193,8 +194,9 @@ static bool take_parameter(struct walk *walk, const struct nginx_directive *page
         struct list name = parameter;
         struct list value = {0};
         (void)ngx_split(walk, &name, "=", &value);
-        const struct part *first = value.count == 1 ? value.items[0] : NULL;
-        value = first != NULL && first->escaped.count > 0 ? first->escaped : value;
+        if (value.count == 1 && ((const struct part *)value.items[0])->escaped.count > 0) {
+            value = ((const struct part *)value.items[0])->escaped;
+        }
         bool has_variable = false;
         bool has_url = false;
         for (size_t i = 0; i < value.count; i++) {

@@ -53,7 +53,8 @@ static bool compare(struct walk *walk, const struct nginx_directive *at, struct 
 /* The `ctx` is an if directive with a valid condition. */
 static const char *evaluate_condition(struct walk *walk, const void *ctx)
 {
-    return compare(walk, ctx, read_condition(walk, ctx)) ? "1" : "";
+    struct list words = read_condition(walk, ctx);
+    return words.count > 0 && compare(walk, ctx, words) ? "1" : "";
 }
 
 static bool condition_holds(struct walk *walk, const struct statement *statement)

@@ -169,7 +169,8 @@ def test_imports_share_a_listener_until_the_last_one_leaves(site):
 
 def test_a_default_server_does_not_take_the_patterns_of_another_import(site):
     blog = server("b.test", location("/")) + f"server {{ server_name ~^u\\d+\\.test$; {location('/')} }}"
-    replace(site, server("a.test", location("/") + "location = /in { return 410; } location ~ x { return 409; }"), "one")
+    answers = "location = /in { return 410; } location ~ x { return 409; }"
+    replace(site, server("a.test", location("/") + answers), "one")
     replace(site, blog, "two")
     assert [reached(site, host, path) for host in ("u1.test", "a.test") for path in ("/in", "/x")] == [
         "b", "b", 410, 409]
