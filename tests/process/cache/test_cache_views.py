@@ -96,7 +96,8 @@ def test_top_has_cache_columns_only_with_a_cache(tier):
         return rows["NODE"][-5:] == ["HIT", "%", "CACHE", "MB", "EVICTIONS"] and rows["r1"][-3] == "100" and rows
 
     with Load([tier[1].http_port], "top.test", clients=1, pause=0.02):
-        assert until(owner_has_only_hits, "top shows the hit ratio", 30)["default/top"][-1] == "100"
+        until(lambda: (owner_has_only_hits() or {}).get("default/top", [""])[-1] == "100",
+              "top shows the hit ratio of the node and the route", 30)
         until(lambda: owner_has_only_hits(tier[0].url), "so does top from the metrics of a named server", 30)
 
 
