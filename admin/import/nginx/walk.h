@@ -95,15 +95,15 @@ struct walk {
     struct trail *trail; /* NULL in a stream block or snippet, which has one case */
     size_t position;
     const char *path; /* the longest literal that the received path is assumed to have */
-    bool exact_path;
     struct list steps;
     size_t generation;
     const struct step *used_step; /* its groups are in the route */
-    bool uses_value_groups;       /* the route has a %{match.I.N} */
     json_t *match;
     struct network_set *clients; /* NULL for all */
-    bool is_raw;                 /* the route matches and rewrites the path with its escapes */
-    bool is_trial;               /* a copy of the walk that only evaluates one value */
+    bool exact_path;
+    bool uses_value_groups; /* the route has a %{match.I.N} */
+    bool is_raw;            /* the route matches and rewrites the path with its escapes */
+    bool is_trial;          /* a copy of the walk that only evaluates one value */
 
     /* The request */
     struct scope *server;
@@ -112,13 +112,13 @@ struct walk {
     const struct variable *variables; /* the latest, which leads to the earlier ones */
     struct deferred *deferred;        /* the same for the deferred if blocks of this location */
     size_t deferred_count;
-    bool is_resolving;       /* a deferred statement runs */
     struct sign_in *sign_in; /* if not NULL, it receives a redirect in place of the route */
     const struct part *groups[GROUPS_MAX];
-    size_t depth;     /* of maps that refer to maps */
-    bool changed;     /* the locations are searched again */
-    bool left_prefix; /* after a rewrite with break, the URI of proxy_pass is not used */
-    bool had_error;   /* an error_page has redirected the request */
+    size_t depth;      /* of maps that refer to maps */
+    bool changed;      /* the locations are searched again */
+    bool left_prefix;  /* after a rewrite with break, the URI of proxy_pass is not used */
+    bool had_error;    /* an error_page has redirected the request */
+    bool is_resolving; /* a deferred statement runs */
     bool is_subrequest;
     bool reading_auth;  /* upstream variables refer to the subrequest */
     bool reading_cache; /* a problem only leaves the route without a cache */
