@@ -15,7 +15,8 @@
  *     in force                      to the quarantine: kept, shown, and not in force
  *
  * A key is judged like one without a row, too, if its row is in quarantine or a deletion that is as
- * old: later ones may have been forgotten. But a deletion settles what is in quarantine.
+ * old: later ones may have been forgotten. But a deletion settles what is in quarantine, and of two
+ * quarantined versions the later one stays.
  *
  * A node that was away for so long still holds what all others have forgotten. It gets their
  * frontier by an ordinary session, and its rows then differ under equal frontiers: in the audit
@@ -128,6 +129,9 @@ enum absence absence_judge(struct gossip *core, const struct row *row)
         return ABSENCE_NONE; /* nearly all */
     }
     struct kv_entry *entry = kv_find(&core->kv, row->kind, row->id, row->id_len);
+    if (stale && entry != NULL && is_quarantined(entry)) {
+        return ABSENCE_STALE; /* if both versions went, a peer would bring the older one back */
+    }
     if (covered && (entry == NULL || row_compare(row, entry->row) > 0) &&
         is_ignored(core, row, entry)) {
         return ABSENCE_FORGOTTEN;

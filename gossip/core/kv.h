@@ -43,6 +43,7 @@ struct kv_origin {
     struct seqmap writes;  /* latest seq per key */
     size_t versions;       /* of these, keys that hold its work */
     size_t churn_rows;     /* of `writes`, keys of the churn kind */
+    size_t quarantined;    /* of `writes`, keys in quarantine */
     uint64_t collected;    /* writes up to here may be missing from `writes` (collect.h) */
     uint64_t peer_seq;     /* scratch while a session is planned or applied */
     uint64_t peer_reached; /* the same */

@@ -156,6 +156,23 @@ static void a_deletion_that_settles_a_quarantine_stays_until_it_has_spread(void 
     rig_free(rig);
 }
 
+static void of_two_quarantined_versions_the_later_one_stays(void **state)
+{
+    (void)state;
+    struct rig *rig = with_floor(start_ms - 90 * DAY_MS, 0);
+    struct rig_row memory;
+    record(rig, "gone", 1);
+    rig_row(&memory, "gone", WRITER + 1, 1, start_ms - 96 * DAY_MS, false);
+    assert_true(apply_row(rig->core, &memory.row, true, &(bool){false}));
+    rig_row(&memory, "gone", WRITER, 7, start_ms - 95 * DAY_MS, false);
+    memory.row.flags = ROW_QUARANTINED;
+    assert_true(apply_row(rig->core, &memory.row, true, &(bool){false}));
+    assert_non_null(rig_find(rig, "gone"));
+    assert_int_equal(rig_find(rig, "gone")->dot.seq, 7);
+    assert_int_equal(rig_find(rig, "gone")->flags, ROW_QUARANTINED);
+    rig_free(rig);
+}
+
 /* An audit in which the peer says that the first `count` rows are not in force there. */
 static void audit(struct rig *rig, unsigned count, uint32_t flags)
 {
@@ -317,6 +334,7 @@ int main(void)
         cmocka_unit_test(a_clock_that_is_ahead_forgets_nothing),
         cmocka_unit_test(what_comes_for_an_absent_key_is_judged),
         cmocka_unit_test(a_deletion_that_settles_a_quarantine_stays_until_it_has_spread),
+        cmocka_unit_test(of_two_quarantined_versions_the_later_one_stays),
         cmocka_unit_test(a_few_rows_go_on_a_peers_word),
         cmocka_unit_test(many_rows_ask_an_operator),
         cmocka_unit_test(rows_that_are_forgotten_here_are_answered),
