@@ -91,6 +91,25 @@ def test_the_production_page(network, tmp_path):
     assert "hello" in on_client(verify)
 
 
+def test_a_failed_upgrade_is_reported_and_the_old_process_keeps_serving(network, tmp_path):
+    r1, = network.boot(1)
+    r1.put(build_package(tmp_path))
+    r1.put(build_package(tmp_path, "2", skeind="/usr/bin/false"))
+    r1.sh("dpkg -i skein_*+1.deb && skeinctl init --start")
+    main_pid = "systemctl show --property MainPID --value skeind"
+    old = r1.sh(main_pid).strip()
+
+    def fails(command):
+        shown = r1.sh(command)
+        assert f"the upgrade of skeind has failed. Process {old} keeps serving" in shown, shown
+        assert r1.sh(f"skeinctl get routes >/dev/null 2>&1 && {main_pid}").strip() == old
+
+    fails("dpkg -i skein_*+2.deb")
+    fails("echo 'nonsense: 1' >>/etc/skein/skein.yaml && dpkg -i skein_*+1.deb")
+    shown = r1.sh("sed -i /nonsense/d /etc/skein/skein.yaml && dpkg -i skein_*+1.deb")
+    assert f"from process {old} to process {r1.sh(main_pid).strip()}." in shown and "Warning" not in shown, shown
+
+
 def test_start_checks_first_and_can_be_repeated(network, tmp_path):
     r1, r2, r3 = network.boot(1, 2, 3)
     package = build_package(tmp_path)
