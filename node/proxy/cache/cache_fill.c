@@ -12,7 +12,11 @@
 enum {
     UNREAD_STREAM_MS = 5 * 60 * 1000, /* a body of unknown length may never end */
     UNREAD_FILLS_MAX = 64,            /* of a route, because no limit of a client counts them */
+    KEY_SLOTS = 65536,
 };
+
+/* The fills in progress, by the hash of the key. A collision costs only a needless withdrawal. */
+static _Atomic uint32_t key_fills[KEY_SLOTS];
 
 struct cache_fill *cache_fill_new(struct worker *worker, struct cache_query *query,
                                   struct cache_entry *stale, struct cache_lock *lock,
@@ -27,6 +31,8 @@ struct cache_fill *cache_fill_new(struct worker *worker, struct cache_query *que
     fill->epoch = cache_epoch(fill->cache);
     fill->began_ns = time_mono_ns();
     fill->sent_ms = worker_now(worker);
+    fill->key_fills = &key_fills[cache_hash(fill->cache, query->key) % KEY_SLOTS];
+    fill->follows_another = atomic_fetch_add(fill->key_fills, 1) != 0;
     fill->stale = stale;
     if (stale != NULL) {
         cache_entry_ref(stale);
@@ -63,6 +69,7 @@ bool cache_fill_claim_unread(struct cache_fill *fill)
 
 void cache_fill_free(struct cache_fill *fill, enum cache_outcome outcome)
 {
+    atomic_fetch_sub(fill->key_fills, 1);
     unlock(fill, outcome);
     if (fill->is_unread) {
         atomic_fetch_sub(&fill->query->config->scope->unread_fills, 1);
@@ -177,6 +184,20 @@ static bool withdraws(const struct cache_request_facts *request, unsigned status
            (status == 401 || status == 403 || (status < 400 && !request->has_cookies));
 }
 
+/* Without a stored response, an older fetch may still bring one. Only a new reason withdraws that,
+ * or the constant refusals of some clients would keep the page from the others. Call this before
+ * note_refusal. */
+static void withdraw_older(const struct cache_fill *fill, enum cache_refusal refusal,
+                           unsigned status)
+{
+    if (fill->stale == NULL && fill->follows_another && withdraws(&fill->query->facts, status) &&
+        refusal != CACHE_REFUSED_ROOM && refusal != CACHE_REFUSED_SIZE &&
+        refusal != cache_recent_refusal(fill->cache, cache_refusal_id(fill->query, fill->lock_id),
+                                        worker_now(fill->worker))) {
+        cache_withdraw_for(fill->query, NULL);
+    }
+}
+
 /* An error, or the answer to one client's conditions, says nothing about the next response. */
 static void refuse(struct cache_fill *fill, enum cache_refusal refusal, unsigned status)
 {
@@ -186,10 +207,11 @@ static void refuse(struct cache_fill *fill, enum cache_refusal refusal, unsigned
         return;
     }
     if (status < 500 && status != 304 && status != 206 && status != 416) {
+        withdraw_older(fill, refusal, status);
         note_refusal(fill, refusal);
     }
     if (fill->stale != NULL && withdraws(&fill->query->facts, status)) {
-        cache_withdraw(fill->stale, cache_hash(fill->cache, fill->query->key));
+        cache_withdraw_for(fill->query, fill->stale);
     }
     unlock(fill, cache_is_error_status(status) ? CACHE_OUTCOME_ERROR : CACHE_OUTCOME_UNSHARED);
 }
@@ -381,6 +403,7 @@ bool cache_fill_wants_whole(struct cache_fill *fill, const struct http_message *
                                      ? CACHE_REFUSED_SIZE
                                      : evaluate(fill, 200, fields, &freshness);
     if (refusal != CACHE_ACCEPTED) {
+        withdraw_older(fill, refusal, 200);
         note_refusal(fill, refusal);
     }
     return refusal == CACHE_ACCEPTED && fill->lock != NULL && !is_whole(fill, response, fields);

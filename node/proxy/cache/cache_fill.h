@@ -28,6 +28,8 @@ struct cache_fill {
     uint64_t epoch;
     uint64_t began_ns;
     uint64_t sent_ms;
+    _Atomic uint32_t *key_fills; /* counts the fills of its key */
+    bool follows_another;        /* an older one may have been in progress when it began */
     bool is_unread;
     bool stores_at_end;
     bool overflows;      /* see cache_stream.h */

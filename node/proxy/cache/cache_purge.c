@@ -190,17 +190,18 @@ void cache_invalidate(struct cache_space *space, struct cache_text url, struct c
     invalidate_label(space, cache_label_id(space, CACHE_LABEL_TRIMMED_URL, trimmed));
 }
 
-void cache_withdraw(struct cache_entry *entry, uint64_t base_hash)
+void cache_withdraw(struct cache_space *space, struct cache_text key, struct cache_entry *held)
 {
-    struct cache_space *space = entry->space;
+    const struct cache_entry like = {
+        .space = space, .key = key, .hash = cache_hash(space->cache, key)};
     struct cache_entry *removed = NULL;
     cache_enter(space->cache);
-    uint64_t epoch = atomic_fetch_add(&space->cache->epoch, 1) + 1;
-    stamp(space->stamps->invalidations, entry->hash, epoch);
-    stamp(space->stamps->invalidations, base_hash, epoch); /* for a response with another Vary */
-    entry->is_purged = true;
-    struct cache_entry *stored = cache_stored_for(entry);
-    if (stored != NULL) {
+    stamp(space->stamps->invalidations, like.hash, atomic_fetch_add(&space->cache->epoch, 1) + 1);
+    if (held != NULL) {
+        held->is_purged = true;
+    }
+    struct cache_entry *stored = cache_stored_for(&like);
+    if (stored != NULL && stored->body != NULL) {
         remove_entry(stored, &removed);
     }
     cache_leave(space->cache);

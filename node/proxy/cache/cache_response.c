@@ -188,6 +188,25 @@ enum cache_refusal cache_store_entry(const struct cache_query *query, struct cac
     return refusal;
 }
 
+void cache_withdraw_for(const struct cache_query *query, struct cache_entry *stale)
+{
+    struct cache *cache = query->config->cache;
+    struct cache_space *space = query->config->scope->space;
+    if (stale != NULL && stale->key.len != query->key.len) {
+        cache_withdraw(space, stale->key, NULL);
+    }
+    cache_withdraw(space, query->key, stale); /* no older fetch can change the Vary after this */
+    struct cache_entry *vary = cache_find(cache, query->key, cache_hash(cache, query->key));
+    if (vary != NULL && vary->body == NULL) {
+        struct buf *key = &query->scratch->key;
+        buf_reset(key);
+        (void)buf_put(key, query->key.at, query->key.len);
+        cache_key_add_variant(vary->head, query->head.fields, key);
+        cache_withdraw(space, (struct cache_text){key->data, key->len}, NULL);
+    }
+    cache_entry_unref(vary);
+}
+
 struct http_fields cache_entry_fields(const struct cache_entry *entry)
 {
     size_t start = entry->fields[0].name.off; /* it has at least Date */

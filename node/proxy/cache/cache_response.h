@@ -26,6 +26,9 @@ struct cache_entry *cache_make_entry(const struct cache_query *query, unsigned s
 enum cache_refusal cache_store_entry(const struct cache_query *query, struct cache_entry *entry,
                                      const struct cache_entry *validated);
 
+/* Withdraws the responses that the request could get, and `stale`, which may be NULL. */
+void cache_withdraw_for(const struct cache_query *query, struct cache_entry *stale);
+
 struct http_fields cache_entry_fields(const struct cache_entry *entry);
 
 /* Sets the head, which has an index with room for all fields, to that of the selected response. */

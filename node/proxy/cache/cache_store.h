@@ -151,9 +151,9 @@ bool cache_may_be_purged(const struct cache_entry *entry);
 /* Removes the entry if it is still stored. */
 void cache_remove(struct cache_entry *entry);
 
-/* The endpoint no longer offers this response. Removes it or its successor, and keeps the fetches
- * under way for its key out of the store. base_hash is that of the key without the variant. */
-void cache_withdraw(struct cache_entry *entry, uint64_t base_hash);
+/* Removes the response with this key, and keeps the fetches under way for the key out of the store.
+ * `held`, which may be NULL, counts as purged even if it has left the store. */
+void cache_withdraw(struct cache_space *space, struct cache_text key, struct cache_entry *held);
 
 /* Removes all responses for a URL of cache_put_url before it returns (RFC 9111 4.4). Routes that
  * ignore query parameters lose those for `trimmed`. */

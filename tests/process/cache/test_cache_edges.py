@@ -193,3 +193,66 @@ def test_an_open_request_does_not_keep_the_responses_of_a_route_that_returns(sit
     assert host.get().body == (b"old" if change == "harmless" else b"new")
     assert finish().body == b"late"
     assert host.get().body == (b"late" if change == "harmless" else b"new")
+
+
+PRIVATE = response(b"gone", "Cache-Control: private")
+
+
+@pytest.mark.parametrize("ends_first", ["older", "newer"])
+@pytest.mark.parametrize("vary", [(), ("Vary: X-A",)], ids=["plain", "variant"])
+@pytest.mark.parametrize("gone, lines", [
+    (PRIVATE, ()), (response(b"gone", status=404), ()),
+    (response(b"gone", "Cache-Control: private", "Content-Range: bytes 0-3/9", status=206), ("Range: bytes=0-3",)),
+], ids=["private", "404", "private-range"])
+def test_a_first_fetch_does_not_store_a_page_that_was_withdrawn_meanwhile(site, gone, lines, vary, ends_first):
+    host = site.serve(None)
+    older = overtaken(host, response(b"page", FRESH, *vary))
+    newer = overtaken(host, gone, RELOAD, *lines)
+    for finish in (older, newer) if ends_first == "older" else (newer, older):
+        assert finish().body == (b"page" if finish is older else b"gone")
+    host.respond = lambda _: PRIVATE
+    assert host.get().body == b"gone"
+
+
+def test_a_withdrawal_cancels_the_first_fetch_of_its_own_variant_only(site):
+    page = response(b"page", FRESH, "Vary: X-A")
+    host = site.serve(page)
+    host.get("/", "X-A: 0")
+    fetches = [overtaken(host, page, f"X-A: {value}") for value in "12"]
+    assert reload_with(host, PRIVATE, "X-A: 1").body == b"gone"
+    assert [finish().body for finish in fetches] == [b"page", b"page"]
+    assert [host.get("/", f"X-A: {value}").body for value in "012"] == [b"page", b"gone", b"page"]
+
+
+@pytest.mark.parametrize("reply, line", [
+    (PRIVATE, "Cookie: user=1"), (response(b"who?", status=403), "Authorization: Bearer x"),
+    (response(b"error", status=500), "X-A: 1"),
+], ids=["cookie", "credentials", "error"])
+def test_a_personal_response_or_an_error_does_not_cancel_a_first_fetch(site, reply, line):
+    host = site.serve(None)
+    finish = overtaken(host, response(b"page", FRESH))
+    reload_with(host, reply, line)
+    finish()
+    assert host.get().cache == "hit"
+
+
+def test_constant_refusals_for_some_clients_do_not_keep_a_page_out(site):
+    host = site.serve(None)
+    reload_with(host, blocked := response(b"blocked", status=403))
+    finish = overtaken(host, response(b"page", FRESH))
+    reload_with(host, blocked)
+    finish()
+    assert host.get().cache == "hit"
+
+
+@pytest.mark.parametrize("before, after", [((), ("Vary: X-A",)), (("Vary: X-A",), ())], ids=["added", "removed"])
+def test_a_withdrawal_removes_the_page_whose_vary_has_changed_meanwhile(site, before, after):
+    host = site.serve(response(b"page", FRESH, *before))
+    host.get()
+    renew = overtaken(host, response(b"page", FRESH, *after), RELOAD)
+    withdraw = overtaken(host, PRIVATE, RELOAD)
+    assert [renew().body, withdraw().body] == [b"page", b"gone"]
+    if after:
+        reload_with(host, response(b"other", FRESH, *after), "X-A: 2")
+    host.respond = lambda _: PRIVATE
+    assert host.get().body == b"gone"
