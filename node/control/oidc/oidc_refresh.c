@@ -24,8 +24,8 @@ enum {
     REMEMBER_BYTES = 16 << 20, /* for each namespace */
     MEMBERS_TRIED = 3,
     RPC_TIMEOUT_MS = PROVIDER_JOB_MS + 3000,
-    RPCS_MAX = 160, /* the node has 256 for all purposes */
-    RPCS_PER_NAMESPACE = 32,
+    RPCS_MAX = 160,    /* the node has 256 for all purposes */
+    RPCS_SHARED = 128, /* the rest is for namespaces that have none */
     BRIEF_TIMEOUT_MS = 2000,
 };
 
@@ -387,6 +387,13 @@ static const struct gossip_member *next_member(struct refresh_call *call)
     return best != NULL && !best->is_self ? best : NULL;
 }
 
+/* A namespace may hold a third of what is still free, which is 32 if it is alone. */
+static bool has_room(const struct refresh_call *call)
+{
+    size_t held = call->share->rpcs;
+    return call->owner->rpcs + (3 * held) < (held == 0 ? RPCS_MAX : RPCS_SHARED);
+}
+
 static void dispatch_queued(struct oidc_refreshes *refreshes);
 
 static void on_response(void *arg, const struct rpc_result *results, size_t count)
@@ -420,9 +427,9 @@ static void dispatch(struct refresh_call *call)
                                         .body = request->bytes,
                                         .len = request->len,
                                         .timeout_ms = RPC_TIMEOUT_MS};
-        bool has_room = refreshes->rpcs < RPCS_MAX && call->share->rpcs < RPCS_PER_NAMESPACE;
-        int rc = has_room ? rpc_call(refreshes->oidc->control->net, &rpc, on_response, call, NULL)
-                          : RC_BUSY;
+        int rc = has_room(call)
+                     ? rpc_call(refreshes->oidc->control->net, &rpc, on_response, call, NULL)
+                     : RC_BUSY;
         if (rc == RC_OK) {
             refreshes->rpcs++;
             call->share->rpcs++;
@@ -457,8 +464,7 @@ static void dispatch_queued(struct oidc_refreshes *refreshes)
         next = call->next;
         if (call->is_queued && now_ms >= call->deadline_ms) {
             complete(call, provider_failure(OIDC_BUSY, "too many refreshes wait for other nodes"));
-        } else if (call->is_queued && refreshes->rpcs < RPCS_MAX &&
-                   call->share->rpcs < RPCS_PER_NAMESPACE) {
+        } else if (call->is_queued && has_room(call)) {
             dispatch(call);
         }
     }
