@@ -164,9 +164,8 @@ void listener_slot_open(struct worker *worker, struct listener_slot *slot)
 
 void listener_slot_close(struct worker *worker, struct listener_slot *slot)
 {
-    enum {
-        LAST_HANDSHAKES_MS = 500
-    }; /* closing the socket resets the clients that are connecting */
+    /* Closing the socket resets the clients that are connecting. */
+    enum { LAST_HANDSHAKES_MS = 500 };
     if (slot->port->accepts_queued) {
         slot->close_ms = worker_now(worker) + LAST_HANDSHAKES_MS;
     } else if (listener_port_has_socket(slot->port)) {
