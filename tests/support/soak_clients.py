@@ -1,6 +1,7 @@
 """The clients of a soak: users and intruders at the far end of a link, who record each failure and continue."""
 
 import contextlib
+import functools
 import gzip
 import http.client
 import socket
@@ -70,6 +71,19 @@ class FarClient(Client):
         return code == h2.NO_ERROR and all(stream.ended or number > last
                                            for number, stream in self.peer.streams.items())
 
+    def perform(self, action, on_closed):
+        """Requests that a closing connection did not accept are sent on a new one, once, as a browser does."""
+        try:
+            return action()
+        except ABORTED as error:
+            if isinstance(error, TimeoutError) or not self.was_closed_gracefully(error):
+                raise
+            on_closed(error)
+        self.close()
+        self.status = None
+        super().__init__(self.node, self.protocol, self.host)
+        return action()
+
 
 class SoakVisit(Visit):
     """On a protected host, requests without valid credentials share the connection with those that have them."""
@@ -115,13 +129,23 @@ def _classify(error, client):
     if isinstance(error, TimeoutError):
         return "request", ()
     if isinstance(error, ABORTED):
-        return "request", ("kill", "upgrade") if client and client.was_closed_gracefully(error) else ("kill",)
+        return "request", ("kill",)
     return "request", ("kill",) if client and client.status in (502, 503) else ()
 
 
 def run_visits(site, rng, stop, kind=SoakVisit, hosts=tuple(HOSTS)):
     """The calling thread must be at the far end."""
     journal, user, sessions = site.journal, rng.choice(features.USERS), {}
+
+    def record(error, failed, excuses):
+        connected = client.connected if client else start
+        journal.fail(failed, node.name, f"{step} of {name} over {protocol}, begun at {start:.2f} s on a connection "
+                     f"from {connected:.2f} s: {error!r}",
+                     Request(host, protocol.endswith("tls"), connected, start, excuses))
+
+    def on_closed(error):
+        record(error, f"closed {protocol} connection", ("upgrade", "kill"))
+
     while not stop.is_set():
         name, node, protocol = rng.choice(hosts), rng.choice(site.nodes), rng.choice(TCP_CLIENTS)
         host, client, step, start = f"{name}.site.test", None, "connect", journal.now()
@@ -130,19 +154,15 @@ def run_visits(site, rng, stop, kind=SoakVisit, hosts=tuple(HOSTS)):
             key = name, client.scheme, start // SESSION_S
             if key not in sessions:
                 step = "sign in"
-                sessions[key] = site.identity(client, HOSTS[name], user)
+                sessions[key] = client.perform(functools.partial(site.identity, client, HOSTS[name], user), on_closed)
             visit = kind(rng, client, user, sessions[key][0], stop)
             visit.secret = sessions[key][1]
             for action in visit.choose_actions():
                 step, start = action.__name__, journal.now()
-                action(visit)
+                client.perform(functools.partial(action, visit), on_closed)
                 journal.count(step, f"host {name}", f"node {node.name}", f"protocol {protocol}")
         except (AssertionError, *ABORTED) as error:
-            connected = client.connected if client else start
-            failed, excuses = _classify(error, client)
-            journal.fail(failed, node.name, f"{step} of {name} over {protocol}, begun at {start:.2f} s on a connection "
-                         f"from {connected:.2f} s: {error!r}",
-                         Request(host, protocol.endswith("tls"), connected, start, excuses))
+            record(error, *_classify(error, client))
         finally:
             if client:
                 client.close()

@@ -83,11 +83,11 @@ class Journal:
                                       for seen in self._owned[fault.node, request.host])
 
     def evaluate(self):
-        """Returns the number of explained failures by kind of fault, and the other failures."""
+        """Returns the number of explained failures by kind of fault and check, and the other failures."""
         explained, others = collections.Counter(), []
         for failure in self._failures:
             kinds = [fault.kind for fault in self.faults if self._explains(fault, failure)]
-            explained.update(kinds[:1])
+            explained.update(f"{kind}: {failure.check}" for kind in kinds[:1])
             if not kinds:
                 others.append(failure)
         return explained, others

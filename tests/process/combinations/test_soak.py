@@ -219,7 +219,7 @@ def test_five_nodes_under_traffic_and_faults(link, make_site, show):
     check_counts(site, journal.evaluate()[0])
     excused, failures = journal.evaluate()
     show(f"seed {SEED}, {SECONDS:g} s: {dict(sorted(journal.counts.items()))}")
-    show(f"requests lost to kills: {excused['kill']}; connections that upgrades closed: {excused['upgrade']}")
+    show(f"failures that a fault explains: {dict(sorted(excused.items()))}")
     for name in sorted({name for _, name in samples}):
         peaks = ", ".join(f"{max(value for _, value in samples[node.name, name]):,.0f}" for node in site)
         show(f"peak {name}: {peaks}" + (f" of {BOUNDS[name]:,.0f}" if name in BOUNDS and applies(site, name) else ""))
