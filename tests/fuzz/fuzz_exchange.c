@@ -59,12 +59,20 @@ static const char manifest[] =
         "headers: [{name: X-A, type: Regex, value: '(a+)+b'}], "
         "query: [{name: q, type: Contains, value: v, ignoreCase: true}], "
         "cookies: [{name: c, type: Suffix, value: v}]}");
+
+/* These routes need the control thread. One string with both manifests would be too long for C. */
+static const char controlled[] =
+    ROUTE("cache", TO("plain") "host: c, cache: {defaultTtl: 1s, purgeFrom: [127.0.0.0/8]}")
+    /* Nothing listens at the issuer's address. */
+    ROUTE("oidc", TO("plain") "host: o, auth: {oidc: {issuer: 'http://127.0.0.1:9003', "
+        "clientId: c, clientSecret: s}}");
 /* clang-format on */
 
 int LLVMFuzzerInitialize(int *argc UNUSED, char ***argv UNUSED)
 {
     static const char script[] = "GET / HTTP/1.1\r\nHost: a\r\n\r\n<E>HTTP/1.1 299 OK\r\n\r\n";
     live_node_start(NULL, manifest);
+    ASSERT(live_admin("POST /v1/apply", controlled, sizeof(controlled) - 1) == 200);
     traffic_init();
     ASSERT(traffic_script(PORT_HTTP, (const uint8_t *)script, sizeof(script) - 1) == 299);
     return 0;

@@ -17,7 +17,10 @@ enum {
     STEPS_MAX = 64,
     TOKENS_MAX = 4096,
     SELF = 1000,
+    PEER = 2,
 };
+
+enum { LOAD_UNVERIFIED = 1, LOAD_INCOMPLETE = 2 };
 
 enum op {
     OP_DATAGRAM = 0,
@@ -30,6 +33,9 @@ enum op {
     OP_DISK_FAILS,
     OP_WRITE,
     OP_FACT,
+    OP_LOAD,     /* only as the first step: the core starts with a database */
+    OP_RELATIVE, /* a datagram whose summary has its hashes XORed with the core's own */
+    OP_LET_GO,   /* the operator agrees to the removals that the core holds back */
     OP_COUNT,
 };
 
@@ -186,10 +192,17 @@ static void pass(struct world *world, uint64_t ms)
     world->now.mono_ms = end;
 }
 
-static void datagram(struct world *world, const uint8_t *bytes, size_t len)
+static void datagram(struct world *world, bool is_relative, const uint8_t *bytes, size_t len)
 {
     struct gossip_msg msg;
+    struct gossip_summary summary;
     if (codec_decode(bytes, len, &world->in, &msg) == RC_OK) {
+        if (is_relative && msg.summary != NULL) {
+            summary = *msg.summary;
+            summary.frontier_hash ^= world->core->kv.frontier_hash;
+            summary.audit_root ^= world->core->kv.audit_root;
+            msg.summary = &summary;
+        }
         struct addr from = {.in4 = {.sin_family = AF_INET, .sin_port = htons(7946)}};
         gossip_datagram(world->core, &from, msg.sender != NULL ? msg.sender->id : 1, &msg,
                         world->now);
@@ -240,11 +253,44 @@ static void fact(struct world *world, const uint8_t *bytes, size_t len)
     ASSERT(rc == RC_OK || len - key_len > FACT_VALUE_MAX);
 }
 
+static void let_go(struct world *world)
+{
+    bool is_waiting = gossip_guarded(world->core) != 0 || gossip_is_incomplete(world->core);
+    ASSERT((gossip_let_go(world->core, world->now) == RC_OK) == is_waiting);
+}
+
+/* The database has one peer, and two rows of that peer. An incomplete one has no frontier. */
+static void load(struct world *world, uint8_t flags)
+{
+    struct gossip_member peer = {.id = PEER, .generation = 1, .name = "n2"};
+    struct dot dot = {.origin = {PEER, 1}, .seq = 3};
+    ASSERT(addr_parse("10.0.0.1:7946", &peer.addr, NULL) == RC_OK);
+    ASSERT(gossip_load_member(world->core, &peer, NULL) == RC_OK);
+    ASSERT((flags & LOAD_INCOMPLETE) != 0 ||
+           gossip_load_frontier(world->core, &dot, NULL) == RC_OK);
+    for (dot.seq = 1; dot.seq <= 3; dot.seq += 2) {
+        const uint64_t hlc = (world->now.wall_ms - 1000) << 16;
+        const struct row row = {.kind = 1,
+                                .id = dot.seq == 1 ? "a" : "b",
+                                .id_len = 1,
+                                .value = (const uint8_t *)"v",
+                                .value_len = 1,
+                                .hlc = hlc,
+                                .created_hlc = hlc,
+                                .dot = dot,
+                                .vector = &dot,
+                                .vector_len = 1};
+        ASSERT(gossip_load_row(world->core, &row, NULL) == RC_OK);
+    }
+    gossip_load_state(world->core, (flags & LOAD_UNVERIFIED) != 0, (flags & LOAD_INCOMPLETE) != 0);
+}
+
 static void step(struct world *world, enum op op, const uint8_t *bytes, size_t len)
 {
     switch (op) {
     case OP_DATAGRAM:
-        datagram(world, bytes, len);
+    case OP_RELATIVE:
+        datagram(world, op == OP_RELATIVE, bytes, len);
         break;
     case OP_STREAM_OPEN:
     case OP_STREAM_MSG:
@@ -267,6 +313,10 @@ static void step(struct world *world, enum op op, const uint8_t *bytes, size_t l
     case OP_FACT:
         fact(world, bytes, len);
         break;
+    case OP_LET_GO:
+        let_go(world);
+        break;
+    case OP_LOAD:
     case OP_COUNT:
         break;
     }
@@ -288,6 +338,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     };
     struct gossip_settings settings = {.fact_graves = 2, .churn_kind = 2, .churn_tombstones = 1};
     world->core = gossip_new(&self, &settings, &ops, world, 1);
+    if (len > 3 && bytes[0] % OP_COUNT == OP_LOAD) {
+        load(world, bytes[3]);
+    }
     gossip_start(world->core, NULL, 0, world->now);
 
     for (int steps = 0; len >= 3 && steps < STEPS_MAX; steps++) {

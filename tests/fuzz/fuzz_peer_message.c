@@ -1,10 +1,11 @@
-/* unit: node_control fuzz_mutate */
+/* unit: node_control fuzz_mutate fuzz_surveys */
 /*
  * Messages of a peer that has the cluster key. The first byte selects the kind, and the message
  * starts at the fourth:
  *
  *   Q  the JSON request of a traffic, history or tail query
  *   R  the JSON response to such a query, or to an audit query
+ *   S  the JSON response to a survey of addresses or names
  *   L  a report of cluster-wide rate limits
  *   N  the head of a forwarded request, with its Skein-Forwarded field
  *   H  a row of the change history
@@ -18,6 +19,7 @@
 #include "node/proxy/api/proxy.h"
 #include "node/proxy/base/hop_note.h"
 #include "node/proxy/limits/proxy_rates.h"
+#include "tests/fuzz/support/surveys.h"
 
 enum { PREFIX_LEN = 3, FIELDS_MAX = 32, WALL_MS = 36000000 };
 
@@ -106,6 +108,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         break;
     case 'R':
         merge_responses(body, len);
+        break;
+    case 'S':
+        survey_addresses(&(struct rpc_result){.member = 1, .body = unconst(body), .len = len});
+        survey_names(&(struct rpc_result){.member = 1, .body = unconst(body), .len = len});
         break;
     case 'L':
         (void)proxy_rates_merge(proxy, body, len);

@@ -17,12 +17,13 @@
  *   handoff TYPE A,B,C ADDRESS    the text of a message from the old process, and its file
  *   successor TYPE A,B,C ADDRESS  the text of a message from the new process
  *   client                none; a request that puts load on the Backend a/z, which prefers zones
+ *   session PATH          an OIDC session, with which a client requests a path of the Route a/o
  *   tick                  none; runs what the node does once a second
  *   view NAME             none; requests an entry of `views`
  */
 #include "tests/fuzz/support/target.h"
 
-#include "gossip/core/message.h"
+#include "gossip/core/core.h"
 #include "gossip/net/frame.h"
 #include "gossip/net/net_impl.h"
 #include "gossip/net/rpc.h"
@@ -35,6 +36,7 @@
 #include "node/net/handoff_socket.h"
 #include "node/proxy/udp/proxy_udp.h"
 #include "tests/fuzz/support/live_node.h"
+#include "tests/fuzz/support/oidc_client.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -51,6 +53,9 @@ enum { CALL_ID_OFFSET = 2, CALL_HEAD_BYTES = 10 };
 
 #define UPGRADE_SOCKET "/run/upgrade.sock"
 
+/* Nothing listens there, so only the peer can refresh a session. */
+#define OIDC "issuer: 'http://127.0.0.1:9003', clientId: c, clientSecret: s"
+
 /* clang-format off */
 static const char manifest[] =
     "- {kind: Backend, metadata: {namespace: a, name: b}, spec: {"
@@ -63,31 +68,45 @@ static const char manifest[] =
         "passiveCheck: {failures: 10000}, endpoints: [{address: '127.0.0.1:9001', zone: y}, "
         "{address: '127.0.0.1:9002', zone: z}]}}\n"
     "- {kind: Route, metadata: {namespace: a, name: z}, spec: {host: z.test, to: [{backend: z}]}}\n"
+    "- {kind: Route, metadata: {namespace: a, name: o}, spec: {host: o.test, to: [{backend: z}], "
+        "auth: {oidc: {" OIDC "}}}}\n"
+    "- {kind: Route, metadata: {namespace: a, name: p}, spec: {host: o.test, path: /p, "
+        "to: [{backend: z}], auth: {oidc: {" OIDC ", accessTokenHeader: Authorization, "
+        "idTokenHeader: X-Id, claimHeaders: [{claim: email, header: X-Email}]}}}}\n"
     "- {kind: UdpRoute, metadata: {namespace: a, name: u}, spec: {port: 9100, "
         "to: [{backend: u}], idleTimeout: 1s}}\n";
 /* clang-format on */
 
-static const struct {
+struct admin_view {
     const char *name, *line, *body;
-} views[] = {
-    {"audit", "GET /v1/audit", ""},
-    {"backend", "GET /v1/namespaces/a/backends/b", ""},
-    {"bans", "GET /v1/bans", ""},
-    {"certificate", "GET /v1/admin-certificate", ""},
-    {"cluster", "GET /v1/cluster", ""},
-    {"conflicts", "GET /v1/conflicts", ""},
-    {"endpoints", "GET /v1/endpoints", ""},
-    {"explain", "POST /v1/explain", "{\"url\": \"http://a.test/\", \"node\": \"peer\"}"},
-    {"guard", "GET /v1/guards/0123456789ab", ""},
-    {"guards", "GET /v1/guards", ""},
-    {"history", "GET /v1/history", ""},
-    {"keys", "GET /v1/keys", ""},
-    {"lists", "GET /v1/addresslists", ""},
-    {"metrics", "GET /metrics", ""},
-    {"route", "GET /v1/namespaces/a/routes/r", ""},
-    {"tickets", "GET /v1/tickets", ""},
-    {"traffic", "GET /v1/traffic", ""},
-    {"zones", "POST /v1/explain", "{\"url\": \"http://z.test/\"}"},
+    /* For a write that waits for the peer: the body of its responses after the first. The node
+     * would otherwise repeat its call until a timeout. */
+    const char *last_response;
+};
+
+static const struct admin_view views[] = {
+    {"audit", "GET /v1/audit", "", NULL},
+    {"backend", "GET /v1/namespaces/a/backends/b", "", NULL},
+    {"bans", "GET /v1/bans", "", NULL},
+    {"certificate", "GET /v1/admin-certificate", "", NULL},
+    {"cluster", "GET /v1/cluster", "", NULL},
+    {"conflicts", "GET /v1/conflicts", "", NULL},
+    {"endpoints", "GET /v1/endpoints", "", NULL},
+    {"explain", "POST /v1/explain", "{\"url\": \"http://a.test/\", \"node\": \"peer\"}", NULL},
+    {"guard", "GET /v1/guards/0123456789ab", "", NULL},
+    {"guards", "GET /v1/guards", "", NULL},
+    {"history", "GET /v1/history", "", NULL},
+    {"keys", "GET /v1/keys", "", NULL},
+    {"lists", "GET /v1/addresslists", "", NULL},
+    {"metrics", "GET /metrics", "", NULL},
+    {"purge", "POST /v1/purge?ack=all", "{\"tags\": [\"t\"]}", "{\"done\": true}"},
+    {"route", "GET /v1/namespaces/a/routes/r", "", NULL},
+    {"tail", "GET /v1/tail?host=a.test&session=s", "", NULL},
+    {"tickets", "GET /v1/tickets", "", NULL},
+    {"traffic", "GET /v1/traffic", "", NULL},
+    {"trend", "GET /v1/traffic/history", "", NULL},
+    {"unchanged", "DELETE /v1/namespaces/a/routes/none?ack=all", "", ""},
+    {"zones", "POST /v1/explain", "{\"url\": \"http://z.test/\"}", NULL},
 };
 
 /* The current step. The body has a block of its exact size. */
@@ -109,6 +128,7 @@ static size_t written_count;
 static struct channel_env peer_env;
 static struct channel *peer_channel;
 static bool is_connecting;
+static const char *last_response; /* of the current view */
 
 static uint64_t number(size_t word)
 {
@@ -117,11 +137,18 @@ static uint64_t number(size_t word)
 
 /* ---- calls ---- */
 
+static void acknowledge_writes(const struct node *node);
+
 /* The peer never completes a handshake, so the node's calls wait on their connection for this. */
 static void respond_to_calls(uv_prepare_t *handle)
 {
     static const uint8_t refusal[CALL_HEAD_BYTES + 1] = {0, 3};
-    struct gossip_net *net = handle->data;
+    static const uint8_t success[CALL_HEAD_BYTES + 1] = {0, 2};
+    const struct node *node = handle->data;
+    struct gossip_net *net = node->control.net;
+    if (last_response != NULL) {
+        acknowledge_writes(node);
+    }
     for (struct link *link = net->rpc.current; link != NULL && last_call_id < link->rpc_last_id;) {
         last_call_id++;
         if (response.len >= CALL_HEAD_BYTES) {
@@ -135,6 +162,11 @@ static void respond_to_calls(uv_prepare_t *handle)
             ASSERT(rpc_on_message(net, link, message, sizeof(message)) == RC_OK);
         }
         mem_free(copy);
+        if (last_response != NULL) {
+            buf_reset(&response);
+            (void)buf_put(&response, success, sizeof(success));
+            (void)buf_puts(&response, last_response);
+        }
     }
 }
 
@@ -257,8 +289,14 @@ static void send_gossip(const struct node *node, const struct gossip_part *part)
 {
     struct gossip *core = node->control.core;
     const struct gossip_now now = gossip_net_now();
-    const struct gossip_summary summary = {
-        .frontier_hash = gossip_frontier_hash(core), .wall_ms = now.wall_ms, .ready = true};
+    const struct gossip_member *self = gossip_member_at(core, 0);
+    const struct gossip_summary summary = {.frontier_hash = gossip_frontier_hash(core),
+                                           .audit_root = core->kv.audit_root,
+                                           .wall_ms = now.wall_ms,
+                                           .acked_seq = last_response != NULL ? self->acked_seq : 0,
+                                           .acked_generation =
+                                               last_response != NULL ? self->generation : 0,
+                                           .ready = true};
     peer.incarnation +=
         gossip_member_count(core) == 1 || gossip_member_at(core, 1)->state != MEMBER_ALIVE;
     gossip_datagram(core, &peer.addr, PEER_ID, &(struct gossip_msg){&peer, &summary, part, 1}, now);
@@ -274,6 +312,16 @@ static void gossip_facts(const struct node *node, const struct gossip_fact *fact
     delta.fact_count = fact != NULL;
     send_gossip(node,
                 &(struct gossip_part){.kind = PART_FACTS, .deltas = &delta, .delta_count = 1});
+}
+
+static void acknowledge_writes(const struct node *node)
+{
+    const struct gossip *core = node->control.core;
+    if (gossip_member_count(core) > 1 &&
+        gossip_member_at(core, 1)->stored_seq < gossip_member_at(core, 0)->acked_seq) {
+        gossip_facts(node, NULL);
+        control_wake(unconst(&node->control), 0);
+    }
 }
 
 static void send_fact(struct node *node)
@@ -499,6 +547,54 @@ static void send_from_successor(struct node *node)
     live_node_return();
 }
 
+/* ---- clients ---- */
+
+static struct buf client_request;
+
+static void put_session_request(struct node *node)
+{
+    struct oidc_record *session = oidc_record_parse(step.body, step.len);
+    char *cookie = session != NULL ? oidc_client_cookie(&node->control, "a/o", session) : NULL;
+    if (cookie != NULL) {
+        (void)buf_printf(&client_request, "GET %s HTTP/1.0\r\nHost: o.test\r\nCookie: %s\r\n\r\n",
+                         step.words[1], cookie);
+    }
+    mem_free(cookie);
+    oidc_record_free(session);
+    live_node_return();
+}
+
+static void run_client(bool has_session)
+{
+    buf_init(&client_request, RPC_BODY_MAX);
+    if (has_session) {
+        live_node_call(put_session_request);
+    } else {
+        (void)buf_puts(&client_request, "GET / HTTP/1.0\r\nHost: z.test\r\n\r\n");
+    }
+    if (client_request.len != 0) {
+        (void)live_admin_raw(PORT_HTTP, &client_request, false);
+    }
+    buf_deinit(&client_request);
+}
+
+static const struct admin_view *current_view;
+
+static void set_last_response(struct node *node UNUSED)
+{
+    last_response = current_view != NULL ? current_view->last_response : NULL;
+    live_node_return();
+}
+
+static void run_view(const struct admin_view *view)
+{
+    current_view = view;
+    live_node_call(set_last_response);
+    ASSERT(live_admin(view->line, view->body, strlen(view->body)) != 0);
+    current_view = NULL;
+    live_node_call(set_last_response);
+}
+
 /* ---- inputs ---- */
 
 static void start_peer(struct node *node)
@@ -513,7 +609,7 @@ static void start_peer(struct node *node)
     ASSERT(channel_env_init(&peer_env, NULL) == RC_OK);
     buf_init(&response, RPC_BODY_MAX);
     ASSERT(uv_prepare_init(&node->control.loop, &responder) == 0);
-    responder.data = node->control.net;
+    responder.data = node;
     ASSERT(uv_prepare_start(&responder, respond_to_calls) == 0);
     live_node_return();
 }
@@ -578,16 +674,13 @@ static void run_step(void)
             live_node_call(actions[i].run);
         }
     }
-    if (strcmp(step.words[0], "client") == 0) {
-        struct buf request;
-        buf_init(&request, 64);
-        (void)buf_puts(&request, "GET / HTTP/1.0\r\nHost: z.test\r\n\r\n");
-        (void)live_admin_raw(PORT_HTTP, &request, false);
-        buf_deinit(&request);
+    bool has_session = strcmp(step.words[0], "session") == 0;
+    if (has_session || strcmp(step.words[0], "client") == 0) {
+        run_client(has_session);
     }
     for (size_t i = 0; strcmp(step.words[0], "view") == 0 && i < ARRAY_LEN(views); i++) {
         if (strcmp(step.words[1], views[i].name) == 0) {
-            ASSERT(live_admin(views[i].line, views[i].body, strlen(views[i].body)) != 0);
+            run_view(&views[i]);
         }
     }
 }

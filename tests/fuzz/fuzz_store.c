@@ -41,13 +41,15 @@ static struct store *store_in_memory(void)
         ASSERT(checksum_attach(&store, &err) == RC_OK);
         ASSERT(sql_prepare_all(&store, &err) == RC_OK);
     }
-    ASSERT(sql_exec(
-               store.db,
-               "DELETE FROM entry; DELETE FROM frontier; DELETE FROM member; DELETE FROM deletion;"
-               "DELETE FROM floor; DELETE FROM meta; DELETE FROM temp.missing",
-               &err) == RC_OK);
+    ASSERT(
+        sql_exec(
+            store.db,
+            "DELETE FROM entry; DELETE FROM frontier; DELETE FROM member; DELETE FROM deletion;"
+            "DELETE FROM floor; DELETE FROM meta; DELETE FROM checksum; DELETE FROM temp.missing",
+            &err) == RC_OK);
+    *store.change = 0;
     store.identity = store.pending = (struct store_identity){.node = SELF, .generation = 1};
-    store.frontier_held = store.held_for_good = false;
+    store.frontier_held = store.held_for_good = store.is_incomplete = false;
     return &store;
 }
 
@@ -169,6 +171,22 @@ static void put_member(struct store *store, struct input *in, uint64_t spoil)
     put(store, STMT_PUT_MEMBER);
 }
 
+/* The checksum and the frontier's total are relative to the rows that precede them in the input. */
+static void put_checksum(struct store *store, struct input *in, uint64_t spoil)
+{
+    static const char sql[] =
+        "REPLACE INTO checksum VALUES"
+        " (1, ?1, (SELECT total(seq) FROM frontier) + ?2, nullif(?3, 0), ?4, ?5)";
+    sqlite3_stmt *stmt = NULL;
+    ASSERT(sqlite3_prepare_v2(store->db, sql, -1, &stmt, NULL) == SQLITE_OK);
+    (void)sqlite3_bind_int64(stmt, 1, (int64_t)(*store->change ^ spoil));
+    for (int idx = 2; idx <= 5; idx++) {
+        (void)sqlite3_bind_int64(stmt, idx, (int64_t)take(in, 8));
+    }
+    ASSERT(sqlite3_step(stmt) == SQLITE_DONE);
+    (void)sqlite3_finalize(stmt);
+}
+
 /* ---- a core that starts with them ---- */
 
 static int on_row(void *ctx, const struct row *row, struct err_info *err)
@@ -198,6 +216,11 @@ static int on_floor(void *ctx, uint64_t floor, struct err_info *err)
 {
     struct world *world = ctx;
     return gossip_load_floor(world->core, floor, err);
+}
+
+static void on_state(void *ctx, bool is_unverified, bool is_incomplete)
+{
+    gossip_load_state(((struct world *)ctx)->core, is_unverified, is_incomplete);
 }
 
 /* What the core took it can write again. */
@@ -295,9 +318,9 @@ static void run(struct world *world)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static void (*const tables[])(struct store *, struct input *, uint64_t) = {
-        put_entry, put_frontier, put_floor, put_member, put_page};
+        put_entry, put_frontier, put_floor, put_member, put_page, put_checksum};
     static const struct store_visitor visitor = {on_row,   on_frontier, on_member,
-                                                 on_floor, on_page,     NULL};
+                                                 on_floor, on_page,     on_state};
     struct input in = {data, size};
     struct world world = {.store = store_in_memory()};
     struct gossip_self self = {.id = SELF, .generation = 1, .incarnation = 5, .name = "self"};
@@ -309,12 +332,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     ASSERT(addr_parse("192.0.2.1:7946", &self.addr, &err) == RC_OK);
     world.core = gossip_new(&self, &(struct gossip_settings){0}, &ops, &world, 1);
     int sound = store_verify(world.store, &err);
+    ASSERT(sound != RC_OK || checksum_verify(world.store, &err) == RC_OK);
     int rc = store_load(world.store, &visitor, &world, &err);
     ASSERT(rc == RC_OK || err.text[0] != '\0');
     ASSERT(sound == RC_OK || rc != RC_OK);
     if (rc == RC_OK) {
         run(&world);
         ASSERT(store_verify(world.store, &err) == RC_OK);
+        world.store->is_incomplete = false; /* the core's writes have kept the checksum right */
+        ASSERT(checksum_verify(world.store, &err) == RC_OK && !world.store->is_incomplete);
     }
     gossip_free(world.core);
     return 0;
