@@ -239,6 +239,10 @@ const struct kind *kind_by_name(const char *name)
 static bool path_ends_at(const struct kind *kind, const char *path, size_t len,
                          const ProtobufCMessageDescriptor *descriptor, const char *field)
 {
+    size_t field_len = strlen(field);
+    if (field_len > len || memcmp(field, path + len - field_len, field_len) != 0) {
+        return false; /* saves the walk, which each unknown field of a manifest would repeat */
+    }
     const ProtobufCMessageDescriptor *at = kind->descriptor;
     char name[JSON_NAME_MAX];
     const char *dot;
@@ -255,7 +259,7 @@ static bool path_ends_at(const struct kind *kind, const char *path, size_t len,
         len -= (size_t)(dot + 1 - path);
         path = dot + 1;
     }
-    return at == descriptor && strlen(field) == len && memcmp(field, path, len) == 0;
+    return at == descriptor && field_len == len;
 }
 
 const struct kind *kind_of_secret(const ProtobufCMessageDescriptor *descriptor, const char *field)

@@ -35,8 +35,12 @@ void near_try(struct near *near, const char *candidate)
         return;
     }
     bool begins = len > 2 && strncmp(near->word, candidate, len) == 0;
+    size_t most = (len + 1) / 3;
+    if (!begins && MAX(len, candidate_len) - MIN(len, candidate_len) > most) {
+        return; /* the distance is at least the difference in length */
+    }
     size_t found = begins ? 1 : distance(near->word, len, candidate, candidate_len);
-    if (found <= (len + 1) / 3 && (near->best == NULL || found < near->distance)) {
+    if (found <= most && (near->best == NULL || found < near->distance)) {
         near->best = candidate;
         near->distance = found;
     }
