@@ -19,7 +19,7 @@ struct stream;
 
 /* What one member has sent. All pointers are owned. */
 struct stage {
-    struct row_table *rows; /* numbered from 1 in the order of arrival; a key may repeat */
+    struct row_table *rows; /* numbered from 1 in the order of arrival, one for each key */
     size_t row_count;
     uint64_t oldest_hlc;         /* of the rows; 0 if one is in quarantine */
     struct msg_reached *reached; /* how far the rows of each origin go */

@@ -125,9 +125,17 @@ static void add_row(struct gossip *core, struct stage *stage, const struct row *
         stage->oldest_hlc = UINT64_MAX;
         core->staging.stages++;
     }
-    (void)row_table_add(stage->rows, row_copy(row, NULL, 0));
+    /* Each resumed session repeats the loose rows, and the peer's latest copy is what it holds. */
+    struct kv_entry *entry = row_table_find(stage->rows, row->kind, row->id, row->id_len);
+    if (entry != NULL) {
+        mem_free(entry->row);
+        entry->row = row_copy(row, NULL, 0);
+        row_table_update(entry);
+    } else {
+        (void)row_table_add(stage->rows, row_copy(row, NULL, 0));
+        stage->row_count++;
+    }
     row_table_unload(stage->rows);
-    stage->row_count++;
     stage->oldest_hlc = (row->flags & ROW_QUARANTINED) != 0 ? 0 : MIN(stage->oldest_hlc, row->hlc);
 }
 
