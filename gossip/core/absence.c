@@ -42,6 +42,7 @@ enum {
     PURGE_SOON_MS = 200,
     PURGE_GAP_MS = 60000,
     UNSURE_GAP_MS = 2000,
+    ANSWER_MS = 30000,
     YOUNG_MS = 24 * 3600 * 1000, /* nothing younger is forgotten, however much there is */
     GUARD_MS = 600000,           /* a stopped session is tried again, and a yes ends */
 };
@@ -119,6 +120,18 @@ static bool is_ignored(struct gossip *core, const struct row *row, struct kv_ent
     return true;
 }
 
+/* A peer may have forgotten a quarantined row that its frontier covers, and hold an older, loose
+ * version instead. Only the origin of that version can then lead a session to the row. */
+static void answer_if_outdated(struct gossip *core, const struct row *row, const struct row *held)
+{
+    if (!kv_covers(&core->kv, row) && kv_covers(&core->kv, held) && row_compare(row, held) < 0) {
+        struct kv_origin *origin = kv_get_origin(&core->kv, row->dot.origin);
+        if (origin != NULL) {
+            origin->answer_ms = core->now.mono_ms + ANSWER_MS;
+        }
+    }
+}
+
 enum absence absence_judge(struct gossip *core, const struct row *row)
 {
     bool stale = (row->flags & ROW_QUARANTINED) != 0;
@@ -130,6 +143,7 @@ enum absence absence_judge(struct gossip *core, const struct row *row)
     }
     struct kv_entry *entry = kv_find(&core->kv, row->kind, row->id, row->id_len);
     if (stale && entry != NULL && is_quarantined(entry)) {
+        answer_if_outdated(core, row, entry->row);
         return ABSENCE_STALE; /* if both versions went, a peer would bring the older one back */
     }
     if (covered && (entry == NULL || row_compare(row, entry->row) > 0) &&
@@ -138,8 +152,7 @@ enum absence absence_judge(struct gossip *core, const struct row *row)
     }
     if (deleted && entry != NULL && is_quarantined(entry)) {
         /* Purged at once, the deletion and the row could chase each other among the nodes. */
-        uint64_t stay_ms = MIN(core->settings.tombstone_ms, (uint64_t)PURGE_GAP_MS);
-        core->purge_next_ms = core->now.mono_ms + stay_ms;
+        core->purge_next_ms = core->now.mono_ms + PURGE_GAP_MS;
     }
     bool known = entry != NULL && (row_is_live(entry->row) || entry->row->hlc > floor);
     if (!known && !covered && row->hlc <= floor) {

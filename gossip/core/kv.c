@@ -369,7 +369,6 @@ static void index_move(struct kv *kv, struct kv_entry *entry, const struct row *
         struct kv_origin *origin = kv_find_origin(kv, old->vector[i].origin);
         seqmap_remove(&origin->writes, old->vector[i].seq, entry->no);
         origin->churn_rows -= old->kind == kv->churn_kind ? 1 : 0;
-        origin->quarantined -= (old->flags & ROW_QUARANTINED) != 0 ? 1 : 0;
         origin->versions -= origin_compare(origin->origin, old->dot.origin) == 0 ? 1 : 0;
     }
     for (uint32_t i = 0; row != NULL && i < row->vector_len; i++) {
@@ -380,7 +379,6 @@ static void index_move(struct kv *kv, struct kv_entry *entry, const struct row *
             origin->backfills++;
         }
         origin->churn_rows += row->kind == kv->churn_kind ? 1 : 0;
-        origin->quarantined += (row->flags & ROW_QUARANTINED) != 0 ? 1 : 0;
         origin->versions += origin_compare(origin->origin, row->dot.origin) == 0 ? 1 : 0;
     }
 }
@@ -481,9 +479,6 @@ void kv_quarantine(struct kv *kv, struct kv_entry *entry)
 {
     count_turn(kv, entry, entry->row, NULL);
     entry->row->flags |= ROW_QUARANTINED;
-    for (uint32_t i = 0; i < entry->row->vector_len; i++) {
-        kv_find_origin(kv, entry->row->vector[i].origin)->quarantined++;
-    }
     row_table_update(entry);
     count_turn(kv, entry, NULL, entry->row);
     kv_mark_dirty(kv, entry);

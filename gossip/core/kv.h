@@ -43,12 +43,12 @@ struct kv_origin {
     struct seqmap writes;  /* latest seq per key */
     size_t versions;       /* of these, keys that hold its work */
     size_t churn_rows;     /* of `writes`, keys of the churn kind */
-    size_t quarantined;    /* of `writes`, keys in quarantine */
     uint64_t collected;    /* writes up to here may be missing from `writes` (collect.h) */
     uint64_t peer_seq;     /* scratch while a session is planned or applied */
     uint64_t peer_reached; /* the same */
     uint64_t waiting;      /* the highest write that was held in memory before being applied */
     uint64_t implied;      /* order.c: other dependencies imply its writes up to here */
+    uint64_t answer_ms;    /* absence.c: until then, sessions send what beat its loose writes */
     uint64_t gap_since_ms; /* repair.c: a write above the frontier is held since; 0: none */
     uint64_t gap_frontier; /* which did not move in that time */
     uint32_t gap_tries;    /* sessions opened for it */

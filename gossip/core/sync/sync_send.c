@@ -118,13 +118,11 @@ static uint64_t mark_of(const struct gossip *core, const struct sync_range *rang
     return counts ? origin->frontier : 0;
 }
 
-/* A peer may lack a quarantined row that its frontier covers, and hold an older, loose version
- * instead. Only the origin of that version then leads to the row. */
 static bool has_news(const struct gossip *core, const struct sync_range *range)
 {
     const struct kv_origin *origin = range->origin;
     return mark_of(core, range) != 0 || kv_is_ahead(origin, range->peer_seq) ||
-           (origin->quarantined != 0 && seqmap_max(&origin->writes) > range->peer_seq);
+           (core->now.mono_ms < origin->answer_ms && seqmap_max(&origin->writes) > range->peer_seq);
 }
 
 /* Above the frontier, writes can appear behind the cursor. They do so when the frontier moves. */

@@ -107,25 +107,40 @@ static void a_row_is_sent_although_its_vector_grows_behind_a_cursor(void **state
     rig_free(rig);
 }
 
-static void a_quarantined_row_is_sent_to_a_peer_that_may_hold_an_older_version(void **state)
+static void a_quarantined_row_is_sent_to_a_peer_that_holds_an_older_version(void **state)
 {
     (void)state;
-    for (int is_quarantined = 0; is_quarantined <= 1; is_quarantined++) {
+    for (int has_older = 0; has_older <= 1; has_older++) {
         struct rig *rig = rig_with_peers(1);
         struct rig_row memory;
         const struct row *row = rig_row(&memory, "key", WRITER, 1, 1699999500000U, false);
         assert_true(apply_row(rig->core, row, true, &(bool){false}));
         apply_advance(rig->core, (struct origin){WRITER, 1}, 1);
-        row = rig_row(&memory, "key", WRITER + 1, 3, 1699999000000U, false);
-        assert_true(apply_row(rig->core, row, true, &(bool){false}));
-        if (is_quarantined) {
-            absence_quarantine(rig->core, kv_find(&rig->core->kv, 1, "key", 3));
+        absence_quarantine(rig->core, kv_find(&rig->core->kv, 1, "key", 3));
+        if (has_older) {
+            row = rig_row(&memory, "key", WRITER + 1, 3, 1699999000000U, false);
+            memory.row.flags = ROW_QUARANTINED;
+            assert_true(apply_row(rig->core, row, true, &(bool){false}));
         }
         peer_opens_with(rig, 2, 1, 1);
         assert_int_equal(rig_count(rig, PART_END), 1);
-        assert_int_equal(rig_count(rig, PART_ROWS), is_quarantined);
+        assert_int_equal(rig_count(rig, PART_ROWS), has_older);
         rig_free(rig);
     }
+}
+
+static void a_stage_keeps_only_the_latest_copy_of_a_row(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_with_peers(1);
+    rig_peer_opens(rig, 2, 1, 7);
+    for (unsigned copy = 0; copy < 20; copy++) {
+        rig_peer_sends_row(rig, 2, "key", WRITER, 1 + copy / 10);
+    }
+    assert_int_equal(member_find(rig->core, 1)->stage.rows->count, 1);
+    rig_peer_sends(rig, 2, (struct gossip_part){.kind = PART_END});
+    assert_int_equal(rig_find(rig, "key")->dot.seq, 2);
+    rig_free(rig);
 }
 
 static void a_sliced_commit_shows_nothing_before_its_end(void **state)
@@ -283,7 +298,8 @@ int main(void)
         cmocka_unit_test(a_second_large_transfer_waits_until_the_first_one_stalls),
         cmocka_unit_test(a_row_with_six_writers_is_sent_once),
         cmocka_unit_test(a_row_is_sent_although_its_vector_grows_behind_a_cursor),
-        cmocka_unit_test(a_quarantined_row_is_sent_to_a_peer_that_may_hold_an_older_version),
+        cmocka_unit_test(a_quarantined_row_is_sent_to_a_peer_that_holds_an_older_version),
+        cmocka_unit_test(a_stage_keeps_only_the_latest_copy_of_a_row),
         cmocka_unit_test(a_sliced_commit_shows_nothing_before_its_end),
         cmocka_unit_test(a_failed_part_repeats_the_whole_transaction),
         cmocka_unit_test(a_paused_commit_stores_and_confirms_nothing_before_its_end),
