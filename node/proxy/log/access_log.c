@@ -283,6 +283,13 @@ static void check_file(struct access_log *log)
     }
 }
 
+/* Returns the timeout for poll. An idle writer must also release a rotated or deleted file. */
+static int time_to_check_ms(const struct access_log *log)
+{
+    uint64_t passed_ms = MIN(time_mono_ms() - log->checked_ms, (uint64_t)CHECK_FILE_MS);
+    return log->path != NULL ? CHECK_FILE_MS - (int)passed_ms : -1;
+}
+
 /* A node that cannot keep up says how much is missing, in the format of the log. */
 static void tell_dropped(struct access_log *log)
 {
@@ -310,8 +317,8 @@ static bool take_all(struct access_log *log)
         any = ring_take(log, &log->rings[i]) || any;
     }
     tell_dropped(log);
+    check_file(log);
     if (log->out.len != 0) {
-        check_file(log);
         write_out(log);
     }
     return any;
@@ -332,7 +339,7 @@ static void *writer_main(void *arg)
         atomic_store_explicit(&log->sleeping, true, memory_order_seq_cst);
         if (!take_all(log)) {
             struct pollfd poll_fd = {.fd = log->wake_fd, .events = POLLIN};
-            (void)poll(&poll_fd, 1, -1); /* whatever it says, the rings are looked at */
+            (void)poll(&poll_fd, 1, time_to_check_ms(log)); /* the rings are read in any case */
         }
         atomic_store_explicit(&log->sleeping, false, memory_order_seq_cst);
         eventfd_t count;
