@@ -384,9 +384,18 @@ static enum access_phase phase_of(const struct exchange *exchange)
     return exchange->request_done ? ACCESS_PHASE_WAIT : ACCESS_PHASE_REQUEST;
 }
 
+/* A worker that stops aborts its connections, which its codecs report as the loss of the client. */
+static enum exchange_end end_of_lost_client(const struct worker *worker)
+{
+    return worker->stopping ? EXCHANGE_END_PROXY : EXCHANGE_END_CLIENT;
+}
+
 /* Who ended it, unless that was told: what Skein answered says it. */
 static enum exchange_end end_of(const struct exchange *exchange)
 {
+    if (exchange->end == EXCHANGE_END_CLIENT) {
+        return end_of_lost_client(exchange->worker);
+    }
     if (exchange->end != EXCHANGE_END_NONE || exchange->reason == REASON_NONE) {
         return exchange->end;
     }
@@ -542,7 +551,7 @@ void access_refused(struct worker *worker, const struct exchange_refusal *refusa
     record.reason = (uint16_t)refusal->reason;
     record.total_us = empty ? ACCESS_TIME_NONE : span_us(refusal->start_ns, uv_hrtime());
     record.end = (uint8_t)(empty                                      ? EXCHANGE_END_NONE
-                           : refusal->reason == REASON_NONE           ? EXCHANGE_END_CLIENT
+                           : refusal->reason == REASON_NONE           ? end_of_lost_client(worker)
                            : refusal->reason == REASON_CLIENT_TIMEOUT ? EXCHANGE_END_TIME
                            : refusal->reason == REASON_OVERLOAD       ? EXCHANGE_END_RESOURCE
                                                                       : EXCHANGE_END_PROXY);
