@@ -396,6 +396,9 @@ static void on_second(uv_timer_t *timer)
         cluster_warnings_tick(node);
         node->members_touched = true; /* readiness, clocks and disks change without an event */
     }
+    if (!is_retired && node->control.phase != NODE_JOINING) { /* before short bans expire */
+        blocked_handoff_write(&node->upgrade.blocked, node->control.proxy);
+    }
     modules_tick(&node->control, is_retired);
     if (node->control.proxy != NULL) {
         proxy_reclaim(node->control.proxy);
@@ -470,6 +473,9 @@ static void on_drain(uv_timer_t *timer)
     }
     upgrade_cancel(node);
     purges_retire(node->control.purges);
+    if (gossip_member_at(node->control.core, 0)->state != MEMBER_LEFT) {
+        share_retire(node->control.routing);
+    }
     gossip_leave(node->control.core, gossip_net_now());
     if (waited_ms >= PROXY_SILENT_MS && node->drain_close_ms == 0 &&
         !vips_awaits_routers(node->control.vips) && !keeps_accepting(node, waited_ms)) {
@@ -698,7 +704,7 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
                     .routing = routing_new(),
                     .facts = facts_new(),
                     .change_count = time_wall_ms()},
-        .upgrade = {.socket_fd = -1},
+        .upgrade = {.socket_fd = -1, .blocked = {.fd = -1}},
         .takeover = {.channel = handoff_from_parent(), .lock_fd = -1},
     };
     void *signal_stack = crash_stack_begin();

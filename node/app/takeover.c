@@ -105,6 +105,8 @@ static int apply(struct node *node, struct handoff_message *message, struct err_
         rate_sync_take_over(node->control.rate_sync, message);
     } else if (message->type == HANDOFF_LEASES) {
         lease_sync_take_over(node->control.lease_sync, message);
+    } else if (message->type == HANDOFF_BLOCKED) {
+        blocked_handoff_receive(&node->upgrade.blocked, message);
     } else if (message->type == HANDOFF_UDP_FLOWS_FOLLOW ||
                message->type == HANDOFF_UDP_FLOWS_END) {
         proxy_pause_datagrams(node->control.proxy, message->type == HANDOFF_UDP_FLOWS_FOLLOW);

@@ -348,6 +348,7 @@ static void share_network(struct node *node)
     gossip_net_pause(node->control.net);
     sockets_send(node, channel);
     lease_sync_hand_over(node->control.lease_sync, channel);
+    blocked_handoff_send(&node->upgrade.blocked, channel);
     if (channel->is_external) {
         handoff_send_value(channel, HANDOFF_SOCKET, 0, node->upgrade.socket_fd);
     }
@@ -397,6 +398,8 @@ static void commit(struct node *node)
     proxy_drain(node->control.proxy);
     purges_retire(node->control.purges);
     lease_sync_retire(node->control.lease_sync);
+    share_retire(node->control.routing);
+    blocked_handoff_retire(&upgrade->blocked);
     admin_stop(node->control.admin, NULL, NULL);
     node->control.admin = NULL;
     replica_copy_abort(node);
@@ -498,6 +501,7 @@ static void on_tick(uv_timer_t *timer)
     } else if (upgrade->stage == UPGRADE_RESUMING) {
         resume(node);
     } else if (upgrade->stage == UPGRADE_RETIRED) {
+        blocked_handoff_read(&upgrade->blocked, node->control.proxy);
         exit_when_finished(node);
     } else {
         follow_successor(node);

@@ -40,6 +40,12 @@ enum upgrade_stage {
     UPGRADE_RETIRED,  /* only finishes its connections */
 };
 
+struct blocked_handoff {
+    int fd;           /* -1: this node has not been upgraded */
+    uint64_t version; /* of the networks that the current process wrote last */
+    uint64_t digest;  /* of the snapshot that an old process read last */
+};
+
 struct upgrade {
     enum upgrade_stage stage;
     struct handoff channel;
@@ -54,6 +60,7 @@ struct upgrade {
     bool passes_udp_flows; /* the new process adopts them */
     int socket_fd;         /* the listener of node.upgradeSocket; -1: none */
     uv_timer_t tick;       /* the node initialises and closes it */
+    struct blocked_handoff blocked;
 };
 
 struct takeover {
@@ -139,5 +146,14 @@ struct proxy;
 /* Sends the flows of UdpRoutes, after proxy_hand_over. */
 void flow_handoff_send(struct proxy *proxy, struct handoff *channel);
 void flow_handoff_receive(struct proxy *proxy, struct handoff_message *message);
+
+/* Bans and Settings.denyFrom also end the connections of old processes. */
+void blocked_handoff_send(struct blocked_handoff *blocked, struct handoff *channel);
+void blocked_handoff_receive(struct blocked_handoff *blocked, struct handoff_message *message);
+/* The current process calls this regularly, and blocked_handoff_retire at its commit. */
+void blocked_handoff_write(struct blocked_handoff *blocked, const struct proxy *proxy);
+void blocked_handoff_retire(struct blocked_handoff *blocked);
+/* An old process calls this regularly. */
+void blocked_handoff_read(struct blocked_handoff *blocked, struct proxy *proxy);
 
 #endif

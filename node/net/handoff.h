@@ -46,6 +46,7 @@ enum handoff_type {
     HANDOFF_UDP_FLOWS_FOLLOW = 45, /* the commit passes flows, so read no datagram before it */
     HANDOFF_UDP_FLOW = 46,         /* fd; see node/app/flow_handoff.c */
     HANDOFF_UDP_FLOWS_END = 47,
+    HANDOFF_BLOCKED = 50, /* fd: the memory file of node/app/blocked_handoff.c */
 };
 
 struct handoff_message {

@@ -300,7 +300,7 @@ static void proxy_discard(struct proxy *proxy)
     if (proxy->key_log >= 0) {
         (void)close(proxy->key_log); /* a help for debugging */
     }
-    proxy_set_bans(proxy, NULL);
+    proxy_set_bans(proxy, NULL, NULL);
     catalog_deinit(&proxy->catalog);
     cache_free(proxy->catalog.cache);
     hop_drop(proxy);

@@ -196,7 +196,7 @@ static void publish(struct bans *bans, struct proxy *proxy)
     for (size_t i = 0; i < bans->count; i++) {
         networks[i] = bans->active[i]->network;
     }
-    proxy_set_bans(proxy, bans->count != 0 ? cidr_set_from(networks, bans->count) : NULL);
+    proxy_set_bans(proxy, bans->count != 0 ? cidr_set_from(networks, bans->count) : NULL, NULL);
     mem_free(networks);
     bans->must_publish = false;
     bans->publish_ms = bans->count > UNPACED_BANS_MAX ? time_mono_ms() + PACE_MS : 0;

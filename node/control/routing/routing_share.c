@@ -12,6 +12,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/module/module.h"
+#include "node/control/routing/routing_check_specs.h"
 #include "node/control/routing/routing_int.h"
 
 #include <string.h>
@@ -320,6 +321,20 @@ static void place_all(struct share *share)
         HASH_ITER (hh, pool->extra->watched, watched, next) {
             share_watch(routing, watched);
         }
+    }
+}
+
+void share_retire(struct routing *routing)
+{
+    for (struct pool *at = routing->checked_pools; at != NULL; at = at->extra->checked_next) {
+        struct pool_checks checks;
+        if (pool_checks_init(&checks, at) && checks.merged.close_on_down) {
+            at->extra->share.never = true;
+            for (struct watched *one = at->extra->watched; one != NULL; one = one->hh.next) {
+                share_watch(routing, one);
+            }
+        }
+        pool_checks_deinit(&checks);
     }
 }
 

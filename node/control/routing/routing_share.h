@@ -126,6 +126,9 @@ void share_unwatch(struct routing *routing, struct watched *watched);
 /* Who serves the pool may have changed. */
 void share_pool_changed(struct routing *routing);
 void share_refresh(struct share *share, uint64_t now_ms);
+/* This process still serves connections, but gets no more votes. From now on, it probes the
+ * endpoints of Backends with closeOnDown itself. */
+void share_retire(struct routing *routing);
 
 /* The part of a vote's key that stands for the check. */
 uint64_t share_check_digest(const uint8_t *bytes, size_t len);

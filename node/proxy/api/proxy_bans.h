@@ -8,8 +8,18 @@
 
 struct proxy;
 
-/* Takes over the set, which is NULL if there are no bans. It applies to new traffic. */
-void proxy_set_bans(struct proxy *proxy, struct cidr_set *networks);
+/* Takes over both sets, which may be NULL. They apply to new traffic. `denied` is for an old
+ * process of an upgrade, and adds to its outdated Settings.denyFrom. */
+void proxy_set_bans(struct proxy *proxy, struct cidr_set *networks, struct cidr_set *denied);
+
+/* The sets may be NULL, and are valid until the next change of the bans or Settings. */
+struct proxy_blocked {
+    const struct cidr_set *banned;
+    const struct cidr_set *denied;
+    uint64_t version; /* counts the calls of proxy_end_blocked_clients */
+};
+
+struct proxy_blocked proxy_blocked_networks(const struct proxy *proxy);
 
 /* Makes the workers end all traffic of the clients that are banned or in Settings.denyFrom. */
 void proxy_end_blocked_clients(struct proxy *proxy);

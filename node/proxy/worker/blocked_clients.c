@@ -10,7 +10,9 @@ enum reason client_block_reason(struct worker *worker, const struct addr *client
     if (bans != NULL && cidr_set_has(bans->networks, client)) {
         return REASON_BANNED;
     }
-    return base != NULL && cidr_set_has(base->deny, client) ? REASON_DENIED : REASON_NONE;
+    bool is_denied = (base != NULL && cidr_set_has(base->deny, client)) ||
+                     (bans != NULL && cidr_set_has(bans->denied, client));
+    return is_denied ? REASON_DENIED : REASON_NONE;
 }
 
 enum reason peer_block_reason(struct worker *worker, const struct addr *peer)

@@ -11,6 +11,7 @@
 struct ban_set {
     struct qsbr_node retired;
     struct cidr_set *networks;
+    struct cidr_set *denied; /* see proxy_set_bans */
 };
 
 /* False if no client can be blocked. `settings` is the result of worker_settings. */

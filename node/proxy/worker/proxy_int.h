@@ -79,6 +79,7 @@ struct proxy {
     _Atomic(struct hop_clocks *) hop_clocks;
     _Atomic(struct challenges *) challenges;
     _Atomic(struct ban_set *) bans; /* blocked_clients.h; NULL: there are none */
+    uint64_t blocked_version;       /* see struct proxy_blocked */
     _Atomic(struct quic_tables *) quic_tables;
     struct proxy_oidc *oidc; /* NULL: nothing talks to OpenID providers */
     struct access_log *access_log;
