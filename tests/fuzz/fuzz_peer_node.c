@@ -28,12 +28,14 @@
 #include "gossip/net/net_impl.h"
 #include "gossip/net/rpc.h"
 #include "node/app/node.h"
+#include "node/base/hash.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/control/failover/vips_int.h"
 #include "node/control/writes/writes.h"
 #include "node/net/handoff_socket.h"
+#include "node/proxy/api/proxy_bans.h"
 #include "node/proxy/udp/proxy_udp.h"
 #include "tests/fuzz/support/live_node.h"
 #include "tests/fuzz/support/oidc_client.h"
@@ -445,8 +447,13 @@ static struct handoff_message message_of_step(void)
 /* A socket is bound to the message's address, if that is possible. */
 static int open_descriptor(const struct handoff_message *message)
 {
-    if (message->type == HANDOFF_RATES || message->type == HANDOFF_LEASES) {
+    if (message->type == HANDOFF_RATES || message->type == HANDOFF_LEASES ||
+        message->type == HANDOFF_BLOCKED) {
         int fd = memfd_create("handoff", 0);
+        if (message->type == HANDOFF_BLOCKED && message->values[0] == 0) {
+            uint64_t digest = hash_sip64(0, 0, step.body, step.len);
+            ASSERT(write(fd, &digest, sizeof(digest)) == (ssize_t)sizeof(digest));
+        }
         ASSERT(write(fd, step.body, step.len) == (ssize_t)step.len);
         return fd;
     }
@@ -471,6 +478,22 @@ static void close_replaced(int old, int current)
     }
 }
 
+/* Reads the file as an old process does. Later inputs must not inherit its bans. */
+static void read_blocked(struct node *node)
+{
+    struct blocked_handoff *blocked = &node->upgrade.blocked;
+    log_mute(true);
+    blocked_handoff_read(blocked, node->control.proxy);
+    log_mute(false);
+    const struct cidr_set *banned = proxy_blocked_networks(node->control.proxy).banned;
+    char text[32];
+    int len = snprintf(text, sizeof(text), "%zu", banned != NULL ? cidr_set_count(banned) : 0);
+    live_trace("bans", text, (size_t)len);
+    proxy_set_bans(node->control.proxy, NULL, NULL);
+    close_replaced(blocked->fd, -1);
+    *blocked = (struct blocked_handoff){.fd = -1};
+}
+
 static void send_handoff(struct node *node)
 {
     const struct handoff_message message = message_of_step();
@@ -490,6 +513,9 @@ static void send_handoff(struct node *node)
     node->takeover.channel = (struct handoff){.fd = ends[1]};
     int rc = takeover_step(node, HANDOFF_SYNCED, &err);
     ASSERT(message.type == HANDOFF_VIP_SOCKET || (rc == RC_OK) == (message.type != HANDOFF_FAILED));
+    if (message.type == HANDOFF_BLOCKED) {
+        read_blocked(node);
+    }
 
     close_replaced(node->takeover.lock_fd, takeover.lock_fd);
     close_replaced(node->upgrade.socket_fd, socket_fd);
