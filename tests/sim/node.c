@@ -115,8 +115,7 @@ static void on_written(void *ctx, uint64_t write, int rc, uint64_t seq)
 static void lose_row(struct node *node)
 {
     struct world *world = node->world;
-    node->lost = node->lost_at == world->now ? node->lost + 1 : 1;
-    node->lost_at = world->now;
+    node->lost++;
     world->result->lost_rows++;
     if (node->lost > SIM_GUARD_ROWS && !node->agreed) {
         oracle_fail(&world->oracle, "%s lost %zu rows at once and asked nobody", node->name,

@@ -559,6 +559,7 @@ void world_run(struct world *world, uint64_t until)
         (void)memory_for(is_inside(event) ? &node->memory : NULL);
         over = dispatch(world, event);
         (void)memory_for(NULL);
+        node->lost = 0;
         check_revision(world, node);
         served_check(node);
         if (node->core != NULL) {

@@ -201,8 +201,7 @@ struct node {
     uint64_t disk_full_until;
     unsigned pause_checks;
     bool agreed;        /* its operator, to rows that vanish */
-    size_t lost;        /* rows, on a peer's word ... */
-    uint64_t lost_at;   /* ... at that time */
+    size_t lost;        /* rows, on a peer's word, in the present event */
     uint64_t revision;  /* after its last event */
     struct seen *seen;  /* watch.c */
     uint64_t let_go[2]; /* members and origins, by its core, when it was last looked at */
