@@ -61,10 +61,24 @@ void order_note_implied(struct gossip *core, const struct gossip_part *part)
     }
 }
 
-/* Rows above the frontier are in force too, such as those of a peer that withheld its mark. */
-static uint64_t highest_in_force(const struct kv_origin *origin)
+/* Rows above the frontier are in force too, such as those of a peer that withheld its mark. A write
+ * that only a vector names does not count: receivers would take it as implied by the change-set,
+ * although a sync from this node brings the change-set without it. */
+static uint64_t highest_in_force(const struct kv *kv, const struct kv_origin *origin)
 {
-    return kv_is_ahead(origin, origin->frontier) ? seqmap_max(&origin->writes) : origin->frontier;
+    uint64_t highest = origin->frontier;
+    struct seqmap_node at = {MAX(highest, origin->implied), UINT32_MAX};
+    const struct seqmap_node *next = NULL;
+    while (origin->versions != 0 &&
+           (next = seqmap_above(&origin->writes, at.seq, at.tie)) != NULL) {
+        at = *next;
+        struct row *row = row_table_copy(&kv->rows, at.tie);
+        if (origin_compare(row->dot.origin, origin->origin) == 0) {
+            highest = MAX(highest, row->dot.seq);
+        }
+        mem_free(row);
+    }
+    return highest;
 }
 
 struct dot *order_dependencies(const struct gossip *core, size_t *ret_count)
@@ -74,7 +88,7 @@ struct dot *order_dependencies(const struct gossip *core, size_t *ret_count)
     size_t count = 0;
     for (const struct kv_origin *origin = core->kv.origins; origin != NULL;
          origin = origin->hh.next) {
-        uint64_t seq = highest_in_force(origin);
+        uint64_t seq = highest_in_force(&core->kv, origin);
         if (seq > origin->implied && origin_compare(origin->origin, own) != 0) {
             dots = mem_grow(dots, count + 1, sizeof(*dots));
             dots[count++] = (struct dot){origin->origin, seq};

@@ -92,6 +92,24 @@ static void a_write_names_only_dependencies_that_nothing_implies(void **state)
     rig_free(rig);
 }
 
+static void a_write_depends_on_loose_rows_but_not_on_what_a_vector_names(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_with_peers(3);
+    rig_rumor(rig, 1, 1, "a", NULL);
+    rig_rumor(rig, 2, 1, "b", NULL);
+    assert_int_equal(dependencies_of_next_write(rig), 2);
+    struct row *longer = row_copy(rig_find(rig, "b"), (struct dot[]){{{1, 1}, 5}, {{2, 1}, 1}}, 2);
+    assert_true(apply_row(rig->core, longer, true, &(bool){false}));
+    mem_free(longer);
+    assert_int_equal(dependencies_of_next_write(rig), 0);
+    struct rig_row memory;
+    const struct row *loose = rig_row(&memory, "c", 1, 4, 1699999000000U, false);
+    assert_true(apply_row(rig->core, loose, true, &(bool){false}));
+    assert_int_equal(dependencies_of_next_write(rig), 1);
+    rig_free(rig);
+}
+
 static void a_write_is_stored_only_after_the_remote_writes_before_it(void **state)
 {
     (void)state;
@@ -126,6 +144,7 @@ int main(void)
         cmocka_unit_test(a_sync_releases_the_rumor),
         cmocka_unit_test(early_rumors_are_bounded_and_their_numbers_are_reported),
         cmocka_unit_test(a_write_names_only_dependencies_that_nothing_implies),
+        cmocka_unit_test(a_write_depends_on_loose_rows_but_not_on_what_a_vector_names),
         cmocka_unit_test(a_write_is_stored_only_after_the_remote_writes_before_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
