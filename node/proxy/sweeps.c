@@ -2,10 +2,12 @@
  * Tasks that visit all connections of a worker, whatever their protocol.
  */
 #include "node/base/mem.h"
+#include "node/proxy/api/proxy_relays.h"
 #include "node/proxy/client/client.h"
 #include "node/proxy/client/client_conn.h"
 #include "node/proxy/client/client_int.h"
 #include "node/proxy/io/socket.h"
+#include "node/proxy/quic/quic.h"
 #include "node/proxy/tcp/greet.h"
 #include "node/proxy/tcp/hello.h"
 #include "node/proxy/tcp/park.h"
@@ -16,6 +18,7 @@
 #include "node/proxy/worker/proxy_int.h"
 
 #include <errno.h>
+#include <stdlib.h>
 
 /*
  * Resets TCP connections and tunnels. Requests fail or are retried as if the endpoint had reset
@@ -148,6 +151,71 @@ void proxy_abort_node(struct proxy *proxy, const struct addr *data_addr, bool in
 {
     const struct lost_node_mail lost = {*data_addr, inbound};
     workers_call_mt(proxy, lost_node_on_mail, &lost, sizeof(lost));
+}
+
+/*
+ * Drains the client connections that other nodes relay; see proxy_relays.h.
+ */
+
+struct relays_mail {
+    bool is_changed;
+    size_t count;
+    struct proxy_relay relays[];
+};
+
+static int compare_relay(const void *ip, const void *relay)
+{
+    return addr_compare(ip, &((const struct proxy_relay *)relay)->ip);
+}
+
+static enum relay_drain drain_of(const struct relays_mail *mail, struct addr node)
+{
+    addr_set_port(&node, 0);
+    const struct proxy_relay *relay =
+        bsearch(&node, mail->relays + 1, mail->count - 1, sizeof(*relay), compare_relay);
+    return relay != NULL ? relay->drain : mail->relays[0].drain;
+}
+
+/* The node that opened a pooled connection closes it too. The address of a relaying node costs a
+ * system call, so a connection that is not affected is looked up once for each list. */
+static void drain_if_relayed(struct client *client, const struct relays_mail *mail)
+{
+    struct addr node;
+    bool is_due = mail->is_changed || !client->relay_checked || client->relay_drains;
+    if (client->over && !client->noted && is_due && io_peer_addr(client->sock.fd, &node)) {
+        enum relay_drain drain = drain_of(mail, node);
+        client->relay_checked = true;
+        if (drain != RELAY_DRAIN_NONE) {
+            client_drain_relayed(client, drain == RELAY_DRAIN_IDLE);
+        }
+    }
+}
+
+static void relays_on_mail(struct worker *worker, const void *arg)
+{
+    worker_online(worker);
+    for (struct client_conn *conn = worker->clients, *next = NULL; conn != NULL; conn = next) {
+        struct client *client = client_of_conn(conn);
+        const struct addr *node = quic_relaying_node(conn);
+        next = conn->next;
+        if (client != NULL) {
+            drain_if_relayed(client, arg);
+        } else if (node != NULL && drain_of(arg, *node) >= RELAY_DRAIN_QUIC) {
+            conn->ops->drain(conn, false);
+        }
+    }
+}
+
+void proxy_drain_relayed(struct proxy *proxy, const struct proxy_relay *relays, size_t count,
+                         bool is_changed)
+{
+    size_t size = sizeof(struct relays_mail) + count * sizeof(*relays);
+    struct relays_mail *mail = mem_new(size);
+    mail->is_changed = is_changed;
+    mail->count = count;
+    memcpy(mail->relays, relays, count * sizeof(*relays));
+    workers_call_mt(proxy, relays_on_mail, mail, size);
+    mem_free(mail);
 }
 
 /*

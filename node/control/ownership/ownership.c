@@ -14,6 +14,7 @@
 #include "node/control/config/settings.h"
 #include "node/control/module/module.h"
 #include "node/control/ownership/load.h"
+#include "node/control/ownership/relay_watch.h"
 #include "node/control/ownership/routing_place.h"
 #include "node/control/ownership/zone_load.h"
 #include "node/control/routing/reservation.h"
@@ -57,6 +58,7 @@ struct ownership {
     struct forward *forward;
     struct proxy *proxy;        /* NULL before ownership_attach */
     struct data_probes *probes; /* NULL until there is a Shard */
+    struct relay_watch relays;
     struct load load;
     struct zone_loads zone_loads;
     uv_timer_t moves; /* runs while hosts wait for their turn */
@@ -317,6 +319,9 @@ static void refresh(struct ownership *ownership)
         reservation_outdate(ownership->control); /* a preview borrows the view */
         take_view(ownership, view);
     }
+    if (ownership->probes != NULL && ownership->proxy != NULL) { /* there has been a Shard */
+        relay_watch_update(&ownership->relays, ownership->control, ownership->view);
+    }
 }
 
 /* Peers that place from something else: for a moment that is the way of news. */
@@ -571,6 +576,7 @@ static void ownership_free(void *self)
     struct ownership *ownership = self;
     owner_view_free(ownership->view);
     owner_roll_deinit(&ownership->roll);
+    relay_watch_deinit(&ownership->relays);
     zone_loads_deinit(&ownership->zone_loads);
     labels_free(ownership->labels, ownership->label_count);
     mem_free(ownership);

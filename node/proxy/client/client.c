@@ -321,7 +321,7 @@ static void begin_exchange(struct client *client, const char *bytes,
     }
     work->scan = (struct h1_scan){0};
     client->state = CLIENT_BUSY;
-    client->keep = head->keep_alive && !worker->parting;
+    client->keep = head->keep_alive && !client_is_parting(client);
     client->http10 = head->minor == 0;
     client->is_head = head->method_id == H1_HEAD;
     client->request_done = client->chunked = client->until_close = false;
@@ -925,6 +925,23 @@ static void conn_drain(struct client_conn *conn, bool listener_closed)
                 client->progress_ms + CLIENT_DRAIN_GRACE_MS > worker_now(worker))) {
         worker_deadline(worker, &client->timer, CLIENT_DRAIN_GRACE_MS);
     } else {
+        client_close_idle(client);
+    }
+}
+
+void client_drain_relayed(struct client *client, bool closes_idle)
+{
+    bool has_request = client->start_ns != 0;
+    uint64_t now_ms = worker_now(worker_of(client));
+    client->relay_drains = true;
+    if (client->state == CLIENT_H2) {
+        /* Some clients fail a request if GOAWAY comes before they have sent their first one. */
+        if (has_request || client->progress_ms + CLIENT_DRAIN_GRACE_MS <= now_ms) {
+            h2_part(client);
+        }
+    } else if (closes_idle && has_request && client->state == CLIENT_IDLE &&
+               !client_is_receiving(client) &&
+               client->progress_ms + CLIENT_DRAIN_GRACE_MS <= now_ms) {
         client_close_idle(client);
     }
 }

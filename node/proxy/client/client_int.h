@@ -19,6 +19,12 @@ enum {
 
 extern const struct client_ops client_side_ops;
 
+/* Whether the next response ends the connection. */
+static inline bool client_is_parting(const struct client *client)
+{
+    return client->sock.worker->parting || client->relay_drains;
+}
+
 /* It goes on: the time limit for what it is doing begins anew. The entry in the wheel stays where
  * it is and is asked again when it fires. */
 static inline void client_touch(struct client *client)

@@ -190,8 +190,8 @@ static void side_head(struct client_side *side, const struct http_message *respo
     } else {
         how.framing = out_framing(client, head);
         how.content_length = head->content_length;
-        if (how.framing == H1_BODY_UNTIL_CLOSE || !client->request_done || worker->parting ||
-            (client->eof && client->in.len == 0)) {
+        if (how.framing == H1_BODY_UNTIL_CLOSE || !client->request_done ||
+            client_is_parting(client) || (client->eof && client->in.len == 0)) {
             client->keep = false;
         }
         how.connection = !client->keep    ? H1_CONNECTION_CLOSE
@@ -313,7 +313,7 @@ struct status_answer client_local_response(struct worker *worker,
 void client_put_answer(struct client *client, const struct exchange_answer *what)
 {
     struct worker *worker = worker_of(client);
-    client->keep = client->keep && client->request_done && !worker->parting;
+    client->keep = client->keep && client->request_done && !client_is_parting(client);
     struct status_answer answer = client_local_response(worker, what, client->is_head);
     answer.end = !client->keep    ? STATUS_END_CLOSE
                  : client->http10 ? STATUS_END_KEEP_ALIVE

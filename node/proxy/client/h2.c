@@ -148,7 +148,7 @@ static void take_headers(struct client *client, const nghttp2_frame *frame,
         client->start_ns = stream->base.start_ns;
         client_stream_request(&stream->base, &h2->head, h2->head_size,
                               (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0);
-        if (worker_of(client)->parting) {
+        if (client_is_parting(client)) {
             h2_part(client);
         }
     } else if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0 || stream->base.websocket != NULL) {

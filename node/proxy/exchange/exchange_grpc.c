@@ -52,7 +52,8 @@ enum grpc_status exchange_grpc_status(const struct exchange *exchange)
     };
     enum reason reason = exchange->reason;
     if (exchange->end == EXCHANGE_END_CLIENT) {
-        return GRPC_CANCELLED;
+        /* A worker that stops aborts its connections, which looks like the loss of the client. */
+        return exchange->worker->stopping ? GRPC_UNAVAILABLE : GRPC_CANCELLED;
     }
     if (reason == REASON_NONE || (reason == REASON_UPSTREAM_CLOSED && exchange->grpc_reset)) {
         return (enum grpc_status)exchange->grpc_status;

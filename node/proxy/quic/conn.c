@@ -505,6 +505,16 @@ void quic_drain_all(struct worker *worker)
     }
 }
 
+const struct addr *quic_relaying_node(struct client_conn *client)
+{
+    if (client->ops != &conn_ops) {
+        return NULL;
+    }
+    const struct quic_conn *conn = of_client(client);
+    bool is_relayed = conn->path.via.sa.sa_family != AF_UNSPEC;
+    return is_relayed && conn->h3.next_id != 0 ? &conn->path.via : NULL;
+}
+
 static const struct client_conn_ops conn_ops = {conn_drain, conn_abort, conn_list_holders,
                                                 conn_oldest_response_ms, conn_end_blocked};
 CHECK_OPS(conn_ops);

@@ -9,6 +9,7 @@
 #include "node/proxy/quic/proxy_http3.h"
 
 struct acceptor;
+struct client_conn;
 struct worker;
 
 struct quic_datagram {
@@ -29,6 +30,10 @@ void quic_receive(struct worker *worker, const struct quic_datagram *in);
 
 /* Sends GOAWAY on all connections, which close after their requests. */
 void quic_drain_all(struct worker *worker);
+
+/* The node that relays this connection. NULL: it is not HTTP/3, is not relayed, or has had no
+ * request yet. */
+const struct addr *quic_relaying_node(struct client_conn *client);
 
 /* The number of connections, including those in their handshake. Any thread. */
 uint64_t quic_connection_count(const struct worker *worker);

@@ -16,6 +16,11 @@ void quic_drain_all(UNUSED struct worker *worker)
 {
 }
 
+const struct addr *quic_relaying_node(UNUSED struct client_conn *client)
+{
+    return NULL;
+}
+
 uint64_t quic_connection_count(UNUSED const struct worker *worker)
 {
     return 0;
