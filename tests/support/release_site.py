@@ -191,7 +191,8 @@ class ReleaseSite(contextlib.ExitStack):
             self.callback(origin.close)
         self.objects += [named("probed", "probed"), backend(
             "probed", *(origin.address for origin in origins), balance="RoundRobin",
-            healthCheck={"type": "Http", "path": "/health", "interval": "1s", "timeout": "30s", "fall": 1})]
+            healthCheck={"type": "Http", "path": "/health", "interval": "1s", "timeout": "30s", "fall": 1,
+                         "sharing": "Always"})]  # by default, no verdict about a loopback address is inherited
 
         def health_check(node):
             def avoids_the_endpoint():
