@@ -14,6 +14,7 @@ from support.link import Link
 from support.soak_journal import Request
 
 PROTECTED = [name for name, required in HOSTS.items() if required]
+RECONNECTS = 3  # a sign-in has two requests, and an owner may drain each new connection between them
 SESSION_S = 120  # a client signs in again before a refresh, for which the mock provider would name the wrong user
 
 
@@ -72,16 +73,17 @@ class FarClient(Client):
                                            for number, stream in self.peer.streams.items())
 
     def perform(self, action, on_closed):
-        """Requests that a closing connection did not accept are sent on a new one, once, as a browser does."""
-        try:
-            return action()
-        except ABORTED as error:
-            if isinstance(error, TimeoutError) or not self.was_closed_gracefully(error):
-                raise
-            on_closed(error)
-        self.close()
-        self.status = None
-        super().__init__(self.node, self.protocol, self.host)
+        """Requests that a closing connection did not accept are sent on a new one, as a browser does."""
+        for _ in range(RECONNECTS):
+            try:
+                return action()
+            except ABORTED as error:
+                if isinstance(error, TimeoutError) or not self.was_closed_gracefully(error):
+                    raise
+                on_closed(error)
+            self.close()
+            self.status = None
+            super().__init__(self.node, self.protocol, self.host)
         return action()
 
 

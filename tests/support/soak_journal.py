@@ -10,6 +10,7 @@ from support.wait import SLOW
 
 FORMER_OWNER_S = 5 + 2 * SLOW  # docs/reference/shards.md, plus the time until all nodes have a change
 NOTICE_S = SLOW  # a peer may use a pooled connection before it has seen that the other end is closed
+RELAY_DRAIN_S = 5  # docs/reference/restarts.md, "Relayed connections"; here, all nodes have one address
 READ_S = 15 * SLOW  # a client reads what the buffers hold before it sees the failure
 
 
@@ -73,6 +74,8 @@ class Journal:
         request = failure.request
         if not request or fault.kind not in request.excuses or not fault.start <= failure.time <= fault.end + READ_S:
             return False
+        if request.is_relayed and failure.check.startswith("closed"):
+            return request.connected <= fault.end + RELAY_DRAIN_S + NOTICE_S
         if fault.node == failure.node:
             return request.connected <= fault.end
         if fault.kind == "upgrade" and not request.is_relayed:
