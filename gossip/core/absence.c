@@ -15,8 +15,9 @@
  *     in force                      to the quarantine: kept, shown, and not in force
  *
  * A key is judged like one without a row, too, if its row is in quarantine or a deletion that is as
- * old: later ones may have been forgotten. But a deletion settles what is in quarantine, and of two
- * quarantined versions the later one stays.
+ * old: later ones may have been forgotten. Of two quarantined versions the later one stays. Only a
+ * deletion above the floor settles a quarantine: an older one would be forgotten before it has
+ * reached every node, and a peer would then bring the row back, without end.
  *
  * A node that was away for so long still holds what all others have forgotten. It gets their
  * frontier by an ordinary session, and its rows then differ under equal frontiers: in the audit
@@ -150,13 +151,9 @@ enum absence absence_judge(struct gossip *core, const struct row *row)
         is_ignored(core, row, entry)) {
         return ABSENCE_FORGOTTEN;
     }
-    if (deleted && entry != NULL && is_quarantined(entry)) {
-        /* Purged at once, the deletion and the row could chase each other among the nodes. */
-        core->purge_next_ms = core->now.mono_ms + PURGE_GAP_MS;
-    }
     bool known = entry != NULL && (row_is_live(entry->row) || entry->row->hlc > floor);
     if (!known && !covered && row->hlc <= floor) {
-        if (deleted && entry == NULL) {
+        if (deleted && (entry == NULL || is_quarantined(entry))) {
             kv_note_collected(&core->kv, row);
             return ABSENCE_FORGOTTEN;
         }

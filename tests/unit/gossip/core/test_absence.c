@@ -127,8 +127,8 @@ static void what_comes_for_an_absent_key_is_judged(void **state)
     assert_int_equal(rig_find(rig, "stale")->flags, ROW_QUARANTINED);
     take(rig, "gone", 205, start_ms - 94 * DAY_MS, false);
     assert_int_equal(rig_find(rig, "gone")->flags, ROW_QUARANTINED);
-    take(rig, "gone", 206, start_ms - 93 * DAY_MS, true); /* settles it */
-    assert_int_equal(rig_find(rig, "gone")->flags, ROW_TOMBSTONE);
+    take(rig, "gone", 206, start_ms - 93 * DAY_MS, true); /* too old to reach every node */
+    assert_int_equal(rig_find(rig, "gone")->flags, ROW_QUARANTINED);
     take(rig, "gone", 207, start_ms - 92 * DAY_MS, false);
     assert_int_equal(rig_find(rig, "gone")->flags, ROW_QUARANTINED);
     rig_pass(rig, 61000);
@@ -139,20 +139,8 @@ static void what_comes_for_an_absent_key_is_judged(void **state)
     rig_disk(rig, RC_OK);
     assert_true(row_is_live(rig_find(rig, "stale")));
     assert_int_equal(gossip_quarantined(rig->core), 1);
-    rig_free(rig);
-}
-
-static void a_deletion_that_settles_a_quarantine_stays_until_it_has_spread(void **state)
-{
-    (void)state;
-    struct rig *rig = with_floor(start_ms - 90 * DAY_MS, 0);
-    take(rig, "gone", 205, start_ms - 94 * DAY_MS, false);
-    rig->core->purge_next_ms = rig->now.mono_ms + 100;
-    take(rig, "gone", 206, start_ms - 93 * DAY_MS, true);
-    rig_pass(rig, 59000);
-    assert_non_null(rig_find(rig, "gone"));
-    rig_pass(rig, 2000);
-    assert_null(rig_find(rig, "gone"));
+    take(rig, "gone", 208, start_ms - 89 * DAY_MS, true);
+    assert_int_equal(rig_find(rig, "gone")->flags, ROW_TOMBSTONE);
     rig_free(rig);
 }
 
@@ -333,7 +321,6 @@ int main(void)
         cmocka_unit_test(the_floor_reaches_the_disk_with_what_is_removed),
         cmocka_unit_test(a_clock_that_is_ahead_forgets_nothing),
         cmocka_unit_test(what_comes_for_an_absent_key_is_judged),
-        cmocka_unit_test(a_deletion_that_settles_a_quarantine_stays_until_it_has_spread),
         cmocka_unit_test(of_two_quarantined_versions_the_later_one_stays),
         cmocka_unit_test(a_few_rows_go_on_a_peers_word),
         cmocka_unit_test(many_rows_ask_an_operator),
