@@ -181,7 +181,14 @@ uint64_t crash_blocked_until(const struct crash_history *history, uint64_t subje
                              uint64_t edited_ms, uint64_t now_ms)
 {
     struct crash crashes[CRASH_HISTORY_MAX];
-    size_t count = crash_history_latest(history, subject, crashes, ARRAY_LEN(crashes));
+    size_t count = 0;
+    for (size_t i = 0; i < history->count; i++) {
+        const struct crash *crash = &history->items[i];
+        /* The crash of an object is kept whatever its time is, and must not block a route. */
+        if (!crash_is_config(crash->subject) && crash_same_route(crash->subject, subject)) {
+            crashes[count++] = *crash;
+        }
+    }
     for (size_t i = 0; i + CRASH_LIMIT <= count; i++) {
         uint64_t last_ms = crashes[i].wall_ms;
         if (last_ms - crashes[i + CRASH_LIMIT - 1].wall_ms <= CRASH_WINDOW_MS) {
