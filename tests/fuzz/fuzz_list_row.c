@@ -28,8 +28,12 @@ static void check_content(const struct list_header *header, Skein__Rows__Snapsho
     if (content == NULL) {
         return;
     }
+    /* A node encodes only the objects. protobuf-c cannot read back every unknown field. */
+    Skein__Rows__Snapshot known = SKEIN__ROWS__SNAPSHOT__INIT;
+    known.objects = content->objects;
+    known.n_objects = content->n_objects;
     size_t len = 0;
-    uint8_t *value = content->n_objects > 0 ? list_row_encode(header, content, &len) : NULL;
+    uint8_t *value = content->n_objects > 0 ? list_row_encode(header, &known, &len) : NULL;
     if (value != NULL) {
         Skein__Rows__Snapshot *decoded = list_row_content(value, len);
         ASSERT(list_content_equal(content, decoded));
