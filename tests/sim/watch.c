@@ -15,8 +15,10 @@
 
 enum {
     ORIGIN_KEY_LEN = sizeof(uint64_t) + sizeof(uint32_t),
-    SENT_MAX = 500,          /* twice what was ever seen, however many nodes there are */
-    MEMORY_MAX = 1280 << 10, /* likewise, with early rumors */
+    SENT_MAX = 500,          /* twice what was ever seen in a small cluster */
+    SENT_PER_NODE_MAX = 10,  /* in a large one: a write goes to every member (push.c), and a sync
+                                has a mark and an acknowledgement for every origin */
+    MEMORY_MAX = 1280 << 10, /* twice what was ever seen, with early rumors */
     MEMORY_AT_REST = 200 << 10,
     MEMORY_OF_PAGES = PACKED_MAP_OPEN_PAGES * (16 << 10), /* open ones, with their frames */
     MEMORY_OF_STAGE = 200 << 10, /* the rows of an unfinished sync; each peer can have one */
@@ -112,7 +114,8 @@ static void look_at_cap(const struct node *node, const char *what, uint64_t coun
 static void look_at_caps(struct node *node)
 {
     const struct gossip *core = node->core;
-    look_at_cap(node, "messages sent in half a second", node->sent, SENT_MAX);
+    look_at_cap(node, "messages sent in half a second", node->sent,
+                MAX(SENT_MAX, SENT_PER_NODE_MAX * node->world->options.nodes));
     look_at_cap(node, "change-sets on their way", core->rumour_count, RUMOURS_MAX);
     look_at_cap(node, "facts on their way", core->fact_rumour_count, FACT_RUMOURS_MAX);
     look_at_cap(node, "writes waiting for the disk", core->write_count, WRITES_MAX);
