@@ -98,6 +98,9 @@ void forget_hear(struct gossip *core, const struct gossip_belief *belief)
                    belief->incarnation >= member->pub.incarnation);
     if (covers && !member_is_up(member)) {
         forget(core, member, "forgotten by another node");
+    } else if (covers && member->pub.heard_ms == 0) {
+        /* Only this node may still probe it, and its turn can be minutes away. */
+        member_suspect(core, member);
     }
 }
 

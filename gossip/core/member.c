@@ -226,7 +226,7 @@ static struct member *hear_new(struct gossip *core, const struct gossip_belief *
             belief->generation > gone->generation ||
             (belief->generation == gone->generation && belief->incarnation > gone->incarnation);
         if (belief->state != MEMBER_ALIVE || (how != HEARD_DIRECT && !newer)) {
-            if (how == HEARD_DATAGRAM && from != NULL) {
+            if (from != NULL && (how == HEARD_DATAGRAM || belief->state == MEMBER_ALIVE)) {
                 struct gossip_belief reply;
                 forgotten_belief(gone, &reply);
                 send_part(core, from, addr,

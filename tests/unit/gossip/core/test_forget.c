@@ -73,6 +73,42 @@ static void a_rumour_of_it_is_obeyed_and_passed_on_once(void **state)
     rig_free(rig);
 }
 
+static void a_peer_that_counts_on_it_in_a_sync_is_told(void **state)
+{
+    (void)state;
+    struct rig *rig = with_a_dead_member();
+    assert_int_equal(gossip_forget(rig->core, 2, rig->now), RC_OK);
+    rig_disk(rig, RC_OK);
+    rig->out_count = 0;
+    struct gossip_belief alive = rig_belief(2, 1, MEMBER_ALIVE);
+    member_hear(rig->core, &alive, HEARD_STREAM, member_find(rig->core, 1), NULL);
+    assert_null(rig_member(rig, 2));
+    const struct rig_out *out = rig_sent(rig, PART_BELIEF, 1);
+    assert_non_null(out);
+    assert_true(out->belief.forget && out->belief.id == 2);
+    rig_free(rig);
+}
+
+static void it_is_suspected_if_this_node_has_never_heard_it(void **state)
+{
+    (void)state;
+    struct rig *rig = with_a_dead_member();
+    struct gossip_belief alive = rig_belief(3, 2, MEMBER_ALIVE);
+    rig_tell(rig, 1, &alive);
+    rig_hello(rig, 4);
+    struct gossip_belief gone = rig_belief(4, 1, MEMBER_LEFT);
+    gone.forget = true;
+    rig_tell(rig, 1, &gone);
+    assert_int_equal(rig_member(rig, 4)->state, MEMBER_ALIVE);
+    gone.id = 3;
+    rig_tell(rig, 1, &gone); /* of an earlier incarnation */
+    assert_int_equal(rig_member(rig, 3)->state, MEMBER_ALIVE);
+    gone.incarnation = 2;
+    rig_tell(rig, 1, &gone);
+    assert_int_equal(rig_member(rig, 3)->state, MEMBER_SUSPECT);
+    rig_free(rig);
+}
+
 /* A node that serves, for so many seconds; nobody answers probes here, so it speaks anew. */
 static void lives(struct rig *rig, struct gossip_belief *belief, unsigned seconds)
 {
@@ -246,6 +282,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_the_dead_are_forgotten),
+        cmocka_unit_test(a_peer_that_counts_on_it_in_a_sync_is_told),
+        cmocka_unit_test(it_is_suspected_if_this_node_has_never_heard_it),
         cmocka_unit_test(others_do_not_bring_it_back_but_itself_does),
         cmocka_unit_test(a_rumour_of_it_is_obeyed_and_passed_on_once),
         cmocka_unit_test(whose_name_is_borne_by_another_goes_after_a_while),
