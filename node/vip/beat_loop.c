@@ -347,6 +347,7 @@ static bool take_mail(struct beat_thread *thread)
     }
     if (drain_changed || thread->order != stall_current_order) {
         thread->order = stall_current_order;
+        claim_set_stale(thread->core, thread->order != STALL_CONTINUE);
         claim_drain(thread->core, drain || thread->order >= STALL_OFFER_ADDRESSES, thread->now_ms);
         if (thread->anycast != NULL) {
             apply_anycast(thread);

@@ -303,7 +303,7 @@ void claim_reached(struct claim_core *core, uint64_t check, enum claim_reach rea
 /* Whether this node has lost contact with half of the members since it took the address. */
 static bool has_lost_majority(const struct claim_core *core, const struct vip *vip, uint64_t now_ms)
 {
-    uint64_t silence_ms = CLAIM_RANK2_MS + core->peer_count / ROUND_PEERS * CLAIM_BEAT_MS;
+    uint64_t silence_ms = know_silence_ms(core);
     size_t members = 1, silent = 0;
     bool is_since_taken = false;
     for (size_t i = 0; i < core->peer_count; i++) {

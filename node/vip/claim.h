@@ -260,6 +260,9 @@ MUST_CHECK int claim_move(struct claim_core *core, uint64_t key, uint64_t to, ui
  * is left to take it. false ends it. */
 void claim_drain(struct claim_core *core, bool draining, uint64_t now_ms);
 
+/* While the world gets no updates, an owner that falls silent counts as dead. */
+void claim_set_stale(struct claim_core *core, bool is_stale);
+
 /* True: what is still held has no taker. */
 bool claim_is_stuck(const struct claim_core *core);
 

@@ -141,6 +141,7 @@ struct claim_core {
     bool ready;
     bool draining;
     bool stopped;
+    bool is_stale;     /* claim_set_stale */
     uint64_t ready_ms; /* since when we serve */
     uint64_t heard_ms; /* last message of anybody */
     uint64_t beat_at_ms;
@@ -197,6 +198,8 @@ bool know_claim(struct claim_core *core, struct vip *vip, uint64_t owner, uint64
 /* The owner itself says that its claim is over. gone: nobody is to take it for a while. */
 void know_release(struct claim_core *core, struct vip *vip, uint64_t owner, uint64_t term,
                   bool gone, uint64_t now_ms);
+/* How long the heartbeats that go to all members in turn can be missing by chance. */
+uint64_t know_silence_ms(const struct claim_core *core);
 /* Whoever owns it is dead, restarted or unknown, or nobody does. */
 bool know_is_vacant(const struct claim_core *core, const struct vip *vip);
 /* Put it on our link and tell everybody. from: as of ops->hold. False: the kernel refused. */

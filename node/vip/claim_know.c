@@ -149,6 +149,16 @@ void know_release(struct claim_core *core, struct vip *vip, uint64_t owner, uint
     beat_watch(core, vip, now_ms); /* its first standby takes it now, not at the next tick */
 }
 
+void claim_set_stale(struct claim_core *core, bool is_stale)
+{
+    core->is_stale = is_stale;
+}
+
+uint64_t know_silence_ms(const struct claim_core *core)
+{
+    return CLAIM_RANK2_MS + core->peer_count / ROUND_PEERS * CLAIM_BEAT_MS;
+}
+
 bool know_is_vacant(const struct claim_core *core, const struct vip *vip)
 {
     if (vip->holds) {
@@ -159,6 +169,8 @@ bool know_is_vacant(const struct claim_core *core, const struct vip *vip)
     }
     const struct peer *peer = peer_find(core, vip->owner);
     return peer == NULL || !peer->is.is_up ||
+           (core->is_stale && vip->beat_ms == 0 &&
+            core->tick_ms >= peer->heard_ms + know_silence_ms(core)) ||
            (vip->owner_start != 0 && peer->is.start != 0 && peer->is.start != vip->owner_start);
 }
 

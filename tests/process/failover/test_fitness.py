@@ -150,6 +150,7 @@ def test_the_last_node_takes_the_address_although_its_control_thread_hangs(start
     lab, holder, (other,) = start(2)
     with frozen_thread(holder.process.pid):
         wait_moved(lab, holder)
+        until(lambda: not status(other).get("standbys"), "the new holder has no standby", 30, pause=0.2)
         other.process.kill()
         wait_moved(lab, other)
 
