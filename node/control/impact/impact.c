@@ -839,7 +839,8 @@ static void add_exposures(void *state)
 {
     struct assessment *assessment = state;
     assessment->takeovers.exposures = exposures_find(assessment->suspects);
-    assessment->has_suspects |= assessment->takeovers.exposures.count > 0;
+    assessment->has_suspects |=
+        assessment->takeovers.exposures.count > 0 || assessment->takeovers.exposures.is_truncated;
 }
 
 static void assess_routes(void *state)

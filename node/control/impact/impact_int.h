@@ -135,6 +135,7 @@ struct exposure {
 struct exposure_list {
     struct exposure *items;
     size_t count;
+    bool is_truncated; /* the search had too many pairs of routes to compare */
 };
 
 /* Adds the routes of both hosts of each result to the previews. The search owns the list. */

@@ -37,11 +37,14 @@ struct losses {
 
 struct scan {
     const struct routing *live;
+    const struct change_set *changes;
     struct gained_backend *backends;
     struct gained_backend *current; /* of collect_sources */
     json_t *guarded;                /* host_is_guarded, by the address of the host */
+    json_t *succeeded;              /* likewise, whether a route of the host may_succeed */
     json_t *uncovered;              /* the names of hosts on which a route gives up paths */
     struct exposure_list found;
+    size_t pairs[2]; /* that each pass of add_successors has compared */
 };
 
 struct suspect_search {
@@ -727,7 +730,7 @@ void suspects_add_routes(struct suspect_search *search, struct suspect_sweep *sw
  * compared with that Backend's hosts, unless one of them already serves all of it without limits.
  */
 
-enum { SOURCES_MAX = 16 };
+enum { SOURCES_MAX = 16, PAIRS_MAX = 1000000, PAIRS_PER_CHANGE = 100 };
 
 /* A Backend that gets a further route. */
 struct gained_backend {
@@ -808,24 +811,34 @@ bool route_reaches_more(const struct route *earlier, const struct route *later)
     return gains;
 }
 
-static bool host_is_guarded(struct scan *scan, const struct host *host)
+/* Whether an admitted route of the host passes the test. `results` remembers that. */
+static bool host_has(const struct scan *scan, const struct host *host, json_t *results,
+                     bool (*test)(const struct scan *scan, const struct route *route))
 {
     uintptr_t key = (uintptr_t)host;
-    const json_t *known = json_object_getn(scan->guarded, (const char *)&key, sizeof(key));
+    const json_t *known = json_object_getn(results, (const char *)&key, sizeof(key));
     if (known != NULL) {
         return json_is_true(known);
     }
-    const Skein__SettingsSpec *settings = settings_spec_of(scan->live);
     const struct route *at = host->routes;
-    while (at != NULL &&
-           !(at->admitted && route_restricts_access(route_spec(route_object(at)), settings))) {
+    while (at != NULL && !(at->admitted && test(scan, at))) {
         at = at->next;
     }
     if (host->route_count > 1) {
-        (void)json_object_setn_new_nocheck(scan->guarded, (const char *)&key, sizeof(key),
+        (void)json_object_setn_new_nocheck(results, (const char *)&key, sizeof(key),
                                            json_boolean(at != NULL));
     }
     return at != NULL;
+}
+
+static bool is_guard(const struct scan *scan, const struct route *route)
+{
+    return route_restricts_access(route_spec(route_object(route)), settings_spec_of(scan->live));
+}
+
+static bool host_is_guarded(struct scan *scan, const struct host *host)
+{
+    return host_has(scan, host, scan->guarded, is_guard);
 }
 
 /* The live pool of the Backend at `index` if it gains requests, or NULL. */
@@ -989,8 +1002,20 @@ static void add_successor(struct scan *scan, const struct route *successor,
     }
 }
 
+/* Whether the route stays, and shares a Backend with another. */
+static bool may_succeed(const struct scan *scan, const struct route *route)
+{
+    bool shares = false;
+    for (size_t i = 0; i < route->target_count; i++) {
+        shares |= route->pools[i] != NULL && route->pools[i]->route_count > 1;
+    }
+    const struct admin_change *change =
+        shares ? change_set_find(scan->changes, route_object(route)->kind, route->id) : NULL;
+    return shares && (change == NULL || change->message != NULL);
+}
+
 /* An open route may have kept its paths from a sibling's Backend. */
-static void add_successors(struct scan *scan, const struct admin_change *change)
+static void add_successors(struct scan *scan, const struct admin_change *change, size_t *pairs)
 {
     const Skein__SettingsSpec *settings = settings_spec_of(scan->live);
     const Skein__RouteSpec *spec = written_route(change);
@@ -1004,8 +1029,16 @@ static void add_successors(struct scan *scan, const struct admin_change *change)
         return;
     }
     for (; cover != NULL; cover = route_extra(cover)->sibling) {
+        if (!cover->admitted || !host_has(scan, cover->host, scan->succeeded, may_succeed)) {
+            continue;
+        }
+        *pairs += cover->host->route_count;
+        if (*pairs > PAIRS_MAX + PAIRS_PER_CHANGE * scan->changes->count) {
+            scan->found.is_truncated = true;
+            return;
+        }
         for (const struct route *at = cover->host->routes; at != NULL; at = at->next) {
-            if (at != cover && at->admitted && cover->admitted &&
+            if (at != cover && at->admitted &&
                 !spec_paths_are_disjoint(old, message_of(at)->spec, settings)) {
                 add_successor(scan, at, cover);
             }
@@ -1023,7 +1056,7 @@ static void collect_backends(void *state)
         for (size_t i = 0; spec != NULL && i <= spec->n_to; i++) {
             collect_backend(scan, gained_pool(scan->live, change, i));
         }
-        add_successors(scan, change);
+        add_successors(scan, change, &scan->pairs[0]);
     }
 }
 
@@ -1033,7 +1066,7 @@ static void collect_exposures(void *state)
     for (const struct admin_change *change;
          (change = preview_next_change(search->after)) != NULL;) {
         add_exposures(&search->scan, change);
-        add_successors(&search->scan, change);
+        add_successors(&search->scan, change, &search->scan.pairs[1]);
         if (change->kind->descriptor == &skein__listener__descriptor) {
             add_waiting_routes(&search->scan, change);
         }
@@ -1100,7 +1133,11 @@ struct suspect_search *suspects_new(struct preview *before, struct preview *afte
                    .names = json_object(),
                    .policies = json_object(),
                    .selections = json_object()},
-        .scan = {.live = after->live, .guarded = json_object(), .uncovered = json_object()},
+        .scan = {.live = after->live,
+                 .changes = &after->changes,
+                 .guarded = json_object(),
+                 .succeeded = json_object(),
+                 .uncovered = json_object()},
     };
     return search;
 }
@@ -1117,6 +1154,7 @@ void suspects_free(struct suspect_search *search)
     json_decref(search->losses.selections);
     HASH_FREE_ALL(search->scan.backends, mem_free);
     json_decref(search->scan.guarded);
+    json_decref(search->scan.succeeded);
     json_decref(search->scan.uncovered);
     mem_free(search->scan.found.items);
     mem_free(search);

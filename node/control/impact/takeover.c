@@ -787,7 +787,7 @@ bool takeovers_find(struct takeover_search *search)
         return true;
     }
     return finder->left_ms > 0 && !finder->moves.is_truncated &&
-           search->exposures.count < EXPOSURES_MAX;
+           search->exposures.count < EXPOSURES_MAX && !search->exposures.is_truncated;
 }
 
 void takeovers_deinit(struct takeover_search *search)

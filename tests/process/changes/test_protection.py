@@ -475,6 +475,18 @@ def test_thousands_of_harmless_paths_do_not_warn(node):
     assert TAKES in impact(node, site("hole", "/admin/x"))[0]
 
 
+def test_deletions_on_a_large_host_are_bounded(node):
+    clear(node)
+    routes = [site(f"r{i}", f"/{i}/", to=[{"backend": "b"}]) for i in range(1500)]
+    node.api.apply([thing("Backend", "b", endpoints=[{"address": "192.0.2.1:80"}]), *routes])
+
+    def warnings(deleted):
+        return node.api.apply(deleted, "?dryRun&delete").json().get("warnings", [])
+
+    assert warnings(routes) == warnings(routes[:50]) == []  # no route is left to compare, or few are deleted
+    assert "too many paths to check" in warnings(routes[1:])[0]
+
+
 def test_a_tenant_learns_nothing_about_other_namespaces(node):
     clear(node)
     made = node.api.call("POST", "/v1/tokens", thing("Token", "t", role="Editor", namespace="default")).json()
