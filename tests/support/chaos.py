@@ -736,6 +736,7 @@ class Nemesis:
 
     def _stop(self, step):
         node = step["nodes"][0]
+        until(lambda: catches_sigterm(node), f"{node.name} has installed its signal handlers", 40)
         node.life += 1
         node.expected_up = False
         node.terminate()
@@ -931,6 +932,11 @@ def memory_mib(node):
 def is_sanitized(node):
     with open(f"/proc/{node.process.pid}/maps", encoding="utf-8", errors="replace") as file:
         return re.search(r"lib[atu]\w*san", file.read()) is not None
+
+
+def catches_sigterm(node):
+    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as file:
+        return int(re.search(r"SigCgt:\s*(\w+)", file.read())[1], 16) >> (signal.SIGTERM - 1) & 1
 
 
 def error_lines(node):

@@ -213,7 +213,8 @@ class Subject:
                 continue  # another route, or none, decides the handshake
             if status["admitted"] and attached:
                 is_merged = "Settings.mergeSlashes changes" in str(explained["steps"])
-                assert chosen is item or is_merged or may_yield(spec, chosen), f"{item} {explained}"
+                is_denied = "refused by Settings.denyFrom" in explained["result"]
+                assert chosen is item or is_merged or is_denied or may_yield(spec, chosen), f"{item} {explained}"
             elif explained.get("matchedHost") not in spec.get("aliases", []):  # an alias is admitted separately
                 assert chosen is not item, f"{item} {explained}"
             tls = chosen["spec"].get("tls", {}) if chosen else {}

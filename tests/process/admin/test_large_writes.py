@@ -92,7 +92,11 @@ def test_it_is_served_whole_and_ends_under_a_stream_of_writes(pair):
     objects = [open_route("a", "whole.test"), *sites(version), protected_route("z", "whole.test")]
     with never_open(pair, lambda: [("whole.test", "/admin")], pause=0.002), small_writes(pair):
         response = post(pair[0], "?ack=all", *objects)
-        assert response.status == 200, response.text[-300:]
+        if response.status == 202 and SLOW > 3:  # under a sanitizer, the peer can need more than the fixed 10 s
+            until(lambda: stored(pair[1], version) and pair[1].get("h0.test", f"/v{version}").status == 200,
+                  "the peer serves the write", 60)
+        else:
+            assert response.status == 200, response.text[-300:]
         for node in pair:
             assert [node.get(f"h{i}.test", f"/v{version}").status for i in (0, COUNT - 1)] == [200, 200]
             assert node.get("whole.test", "/admin").status == 403

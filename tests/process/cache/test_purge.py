@@ -62,8 +62,8 @@ def is_hit(node, host, path):
 def fill(nodes, host, *paths):
     for node, path in itertools.product(nodes, paths):
         def is_stored():
-            status = node.get(host, path).headers.get("cache-status", "")
-            assert "; hit" in status, status
+            answer = node.get(host, path)
+            assert "; hit" in answer.headers.get("cache-status", ""), (answer, answer.headers.items())
             return True
 
         until(is_stored, f"{node.name} has stored {host}{path}")

@@ -235,6 +235,7 @@ def test_status_knows_which_route_takes_an_oidc_callback(site):
 
 
 @pytest.mark.long
+@pytest.mark.timing  # the check has a budget of CPU time
 def test_ten_thousand_harmless_edits_are_silent(site):
     def hosts(priority: int) -> Specs:
         return {f"{name}{i}": {"host": f"h{i}.test", **spec, "priority": priority}
