@@ -65,7 +65,8 @@ ROUTE = {
     "body_limit": {"limits": {"bodyBytes": 1 << 20}},
     "auth_basic": {"auth": {"basic": {"userHeader": "X-User", "users": "".join(
         f"{user}:{{PLAIN}}{secret_of(user)}\n" for user in USERS)}}},
-    "auth_forward": {"auth": {"forward": _service("auth", responseHeaders=["X-User"], userFrom="X-User", timeout="1m")}},
+    "auth_forward": {"auth": {"forward": _service("auth", responseHeaders=["X-User"], userFrom="X-User",
+                                                  timeout="1m")}},
     "auth_jwt": _jwt(),
     "auth_jwt:cookie": _jwt(cookie="token"),
     "auth_api_key": _api_key(),
