@@ -173,7 +173,7 @@ static bool is_secret_parameter(const void *arg UNUSED, const char *text, size_t
         " password ";
     char word[64] = " ";
     size_t name_len = 0;
-    if (uri_decode(text, len, false, word + 1, sizeof(word) - 2, &name_len) != RC_OK ||
+    if (uri_decode(text, len, false, word + 1, sizeof(word) - 3, &name_len) != RC_OK ||
         memchr(word + 1, ' ', name_len) != NULL) {
         return false;
     }
