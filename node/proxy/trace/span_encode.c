@@ -220,7 +220,8 @@ static span_bytes add_http(struct span_builder *builder)
 
 static span_bytes without_brackets(span_bytes host)
 {
-    return host.len > 2 && host.data[0] == '[' ? bytes_of(host.data + 1, host.len - 2) : host;
+    bool has_brackets = host.len > 2 && host.data[0] == '[' && host.data[host.len - 1] == ']';
+    return has_brackets ? bytes_of(host.data + 1, host.len - 2) : host;
 }
 
 static void describe_server(struct span_builder *builder)
