@@ -21,6 +21,11 @@ class Echo:
         self._thread.start()
 
     def close(self):
+        """A thread that stayed in accept() would restart that call after a signal, on whichever socket has the same
+        descriptor by then, and so serve the clients of a later test."""
+        if self._thread.is_alive():
+            self._socket.shutdown(socket.SHUT_RDWR)
+            self._thread.join()
         self._socket.close()
 
     def last(self):
