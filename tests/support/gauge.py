@@ -6,14 +6,17 @@ sent to all of them before the answers are read.
 """
 
 import contextlib
+import functools
 import os
 import re
 import shutil
 import signal
+import socket
 import tempfile
 
 from support.cluster import BIN
-from support.proxy_driver import Driver, dial
+from support.proxy_driver import Driver, Wire, dial
+from support.threads import wait_idle
 
 CONNECTIONS = 16
 WARM_ROUNDS = 20
@@ -62,16 +65,15 @@ def _stopped(process):
         process.send_signal(signal.SIGCONT)
 
 
-def _run(origin, rounds, under, serve, batched):
+def _run(origin, rounds, under, serve=None):
     driver = Driver(workers=1, under=under, listen_tls=("127.0.0.1:0",) if serve else ())
     connect = serve(driver) if serve else driver.serve(origin)
     wires = [connect() if connect else dial(driver.port, 60) for _ in range(CONNECTIONS)]
     for wire in wires:
         exchange(wire)
     for _ in range(rounds):
-        with _stopped(driver.process) if batched else contextlib.nullcontext():
-            for wire in wires:
-                wire.send(REQUEST)
+        for wire in wires:
+            wire.send(REQUEST)
         for wire in wires:
             answer(wire)
     for wire in wires:
@@ -79,26 +81,56 @@ def _run(origin, rounds, under, serve, batched):
     driver.close()
 
 
-def _difference(origin, command, read, serve=None, batched=False):
+def _send_as_batch(process, wires, data):
+    wait_idle(process.pid)
+    with _stopped(process):
+        for wire in wires:
+            wire.send(data)
+
+
+def _run_in_batches(origin, rounds, under):
+    """Replays one response of the origin, so that the responses of a round arrive together, as its requests do."""
+    with contextlib.closing(dial(int(origin.rpartition(":")[2]))) as wire:
+        wire.send(REQUEST)
+        response = wire.until(b"\r\n\r\n") + wire.exactly(len(BODY))
+    driver = Driver(workers=1, under=under)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(60)
+        driver.serve(f"127.0.0.1:{listener.getsockname()[1]}")
+        clients, upstreams = [dial(driver.port, 60) for _ in range(CONNECTIONS)], []
+        for _ in range(rounds):
+            _send_as_batch(driver.process, clients, REQUEST)
+            upstreams = upstreams or [Wire(listener.accept()[0], 60) for _ in clients]
+            for wire in upstreams:
+                wire.until(b"\r\n\r\n")
+            _send_as_batch(driver.process, upstreams, response)
+            for wire in clients:
+                answer(wire)
+    driver.close()
+    for wire in clients + upstreams:
+        wire.close()
+
+
+def _difference(origin, command, read, run=_run):
     """command(path) runs the driver and leaves a report at path, read(text) takes it in."""
     with tempfile.TemporaryDirectory() as folder:
         results = []
         for rounds in (WARM_ROUNDS, WARM_ROUNDS + ROUNDS):
             path = os.path.join(folder, str(rounds))
-            _run(origin, rounds, command(path), serve, batched)
+            run(origin, rounds, command(path))
             with open(path, encoding="utf-8") as file:
                 results.append(read(file.read()))
         return results
 
 
 def instructions(origin):
-    """User-space instructions per exchange. A turn of the loop costs hundreds, so the requests of a round
-    arrive as one batch, whatever the scheduler does. Each count is the lowest of three runs."""
+    """User-space instructions per exchange. A turn of the loop costs hundreds, so a round takes two turns,
+    whatever the scheduler does. Each count is the lowest of three runs."""
     few, many = zip(*(_difference(
         origin,
         lambda path: ("valgrind", "--tool=callgrind", "-q", f"--callgrind-out-file={path}"),
         lambda text: int(re.search(r"^(?:summary|totals): (\d+)", text, re.M).group(1)),
-        batched=True,
+        _run_in_batches,
     ) for _ in range(3)))
     return (min(many) - min(few)) / EXCHANGES
 
@@ -124,7 +156,7 @@ def system_calls(origin, serve=None):
         return {name: int(calls) for calls, name in rows if name != "total"}
 
     few, many = _difference(
-        origin, lambda path: ("strace", "-f", "-c", "-o", path), read, serve
+        origin, lambda path: ("strace", "-f", "-c", "-o", path), read, functools.partial(_run, serve=serve)
     )
     calls = {name: (count - few.get(name, 0)) / EXCHANGES for name, count in many.items()}
     return {name: count for name, count in calls.items() if count != 0}
