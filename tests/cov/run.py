@@ -20,6 +20,8 @@ sys.path.insert(0, str(TOP / "tests/structure"))
 import rules  # noqa: E402
 
 FLOOR_PERCENT = 70
+# Only a build without HTTP/3 compiles this file, and the cov preset builds the code that it replaces.
+NOT_BUILT = "node/proxy/quic/quic_absent.c"
 
 
 def measure(build, top, sources):
@@ -111,7 +113,8 @@ def main():
     parser.add_argument("--parsers", type=Path, metavar="COUNTERS",
                         help="report the parsers, from the counters of tests/fuzz/run.sh coverage")
     options = parser.parse_args()
-    sources = [path for path in rules.sources(rules.load(TOP), ".c") if path.startswith(tuple(options.only))]
+    sources = [path for path in rules.sources(rules.load(TOP), ".c") if path.startswith(tuple(options.only))
+               and path != NOT_BUILT]
     if not sources:
         parser.error("--only matches no source file")
     if options.parsers:
