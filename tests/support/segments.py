@@ -47,7 +47,7 @@ class Queues:
         return struct.unpack_from("=I", answer, 16 + 4 + 48 + 16)[0] if answer else 0
 
     def unread(self, own, peer):
-        """Bytes that wait at the socket with address `own` connected to `peer`; 0: or it is gone."""
+        """Bytes that wait at the socket with address `own` connected to `peer`; 0 if it is gone or has sent a FIN."""
         answer = self._look(own, peer)
         if answer is None:
             return 0

@@ -2,10 +2,13 @@
 
 import base64
 import contextlib
+import fcntl
 import hashlib
 import queue
 import socket
 import ssl
+import struct
+import termios
 import threading
 
 import pytest
@@ -236,7 +239,9 @@ def test_a_finished_tunnel_counts_until_its_endpoint_has_the_last_bytes(world):
 
         def held_by_node():
             wait_idle(driver.process.pid)
-            return sent - queues.unacknowledged(near, far) - queues.unread(far, near)
+            unacknowledged = queues.unacknowledged(near, far)  # first, so that no byte in transit is missed
+            (unread,) = struct.unpack("i", fcntl.ioctl(endpoint.sock, termios.FIONREAD, bytes(4)))
+            return sent - unacknowledged - unread
 
         def send(size):
             client.send(bytes(size))
