@@ -51,13 +51,13 @@ class Generator:
             return [True, False]
         if schema["type"] == "object":
             return [{}, {"tier": "gold"}]
-        if schema.get("format") == "skein-duration":
-            return DURATIONS
         if re.search(r"[qQ]uota\.\w+$", path):
             return [2**32 - 1, 2**40]  # a small quota would refuse all later objects
         for pattern, values in self.hints.items():
             if re.search(f"(?:{pattern})$", path):
                 return values
+        if schema.get("format") == "skein-duration":
+            return DURATIONS
         return NUMBERS if schema["type"] == "integer" or "pattern" in schema else self.texts
 
     def repair(self, item: Any, error: Any) -> None:
