@@ -351,6 +351,7 @@ class Configuration:
         """Changes one word, or the number of words, in a line. Addresses stay as they are.
 
         An import does not look up the fetch of an unused ACL, so only anonymous ACLs are changed.
+        Nor does it check the arguments of a global setting that it leaves out, so only its keyword is changed.
         """
         index = self.random.choice([index for index, line in enumerate(self.lines)
                                     if line.startswith(" ") and " <=> " not in line and not line.startswith(" acl")])
@@ -365,4 +366,5 @@ class Configuration:
             words.pop()
         else:
             words.append(self.random.choice(["extra", "if", "backup", "code 301", "-i"]))
-        self.lines[index] = " " + " ".join(words)
+        if not re.match(r"log 127|nbthread\b|stats time|tune\.ssl\.default-dh-param\b", " ".join(words)):
+            self.lines[index] = " " + " ".join(words)
