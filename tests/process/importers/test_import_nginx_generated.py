@@ -38,7 +38,7 @@ OWN_FOLDERS = "access_log off; " + "".join(
 
 def serve(name, tls, wire, _):
     """An endpoint that accepts a PROXY header and TLS, and reports what it received in the header X-Seen."""
-    seen = {"endpoint": name.rstrip("12")}
+    seen = {"endpoint": name.rstrip("12"), "by nginx": wire.sock.getpeername()[0] == REMAINDER}
     if wire.sock.recv(5, socket.MSG_PEEK | socket.MSG_WAITALL) == b"PROXY":
         seen["proxy"] = wire.sock.recv(wire.sock.recv(108, socket.MSG_PEEK).index(b"\n") + 1).decode().split()[2]
     seen["tls"] = wire.sock.recv(1, socket.MSG_PEEK) == b"\x16"
@@ -75,7 +75,7 @@ def ask(site, port, request):
     except (ssl.SSLError, ConnectionError):
         return {"status": "closed"}
     headers = compared((name, value.replace(f":{port}", "")) for name, value in response.getheaders())
-    result = {"status": response.status, "by nginx": response.getheader("Server", "").startswith("nginx")}
+    result = {"status": response.status}
     if "x-seen" in headers:
         return {**result, **json.loads(headers.pop("x-seen")), "headers": headers, "body": body}
     if response.status < 300:
@@ -166,9 +166,9 @@ class Comparison:
         if not config.files_from:
             return contextlib.nullcontext()
         text = re.sub(r"deny [^;]+;|include snippets/office.conf;", "allow all;", self.fill(config, ports, REMAINDER))
-        text = re.sub(r"\b(set_real_ip_from|real_ip_\w+) [^;]+;", "", text)
-        path = self.write("remainder.conf", text.partition("stream {")[0],
-                          OWN_FOLDERS + "set_real_ip_from 127.0.0.0/8; real_ip_header X-Forwarded-For;")
+        text = re.sub(r"\b(set_real_ip_from|real_ip_\w+|proxy_bind) [^;]+;", "", text)
+        path = self.write("remainder.conf", text.partition("stream {")[0], f"{OWN_FOLDERS}proxy_bind {REMAINDER}; "
+                          "set_real_ip_from 127.0.0.0/8; real_ip_header X-Forwarded-For;")
         return NGINX.running(path, [(REMAINDER, ports[0])])
 
     def run(self, config, requests, options=()):
