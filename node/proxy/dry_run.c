@@ -13,6 +13,7 @@
 #include "node/proxy/log/tls_info.h"
 #include "node/proxy/match/exchange_match.h"
 #include "node/proxy/route/matchers.h"
+#include "node/proxy/worker/blocked_clients.h"
 #include "node/proxy/worker/proxy_int.h"
 
 enum { HTTP_PORT = 80, HTTPS_PORT = 443, HEAD_FIELDS_MAX = 128 };
@@ -187,6 +188,8 @@ static void evaluate(struct dry_run *run, struct proxy_trace *trace)
         answer.reason = REASON_MISDIRECTED;
     }
     trace->client = exchange->client_addr;
+    trace->is_handshake_refused = trace->tls && trace->peer != NULL &&
+                                  peer_block_reason(&run->worker, trace->peer) != REASON_NONE;
     if (host != NULL && rule != NULL) {
         trace->matched = &trace->rules[rule - host->rules.rules];
     }

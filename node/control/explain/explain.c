@@ -312,6 +312,9 @@ static int explain_request(struct explanation *explanation, struct question *que
     if (rc != RC_OK) {
         return rc;
     }
+    if (trace->is_handshake_refused) {
+        explain_step(explanation, "the TLS handshake is refused, so the client gets no response");
+    }
     const struct route *route = find_route(explanation, question, host);
     enum way way = WAY_NONE;
     /* A non-owner decides by the host alone, so it also refuses paths that match no route. */

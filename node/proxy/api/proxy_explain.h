@@ -35,10 +35,11 @@ struct proxy_trace {
 
     /* Output. */
     const struct proxy_rule *matched; /* NULL: none */
-    bool undecided;     /* `matched` could not be evaluated, so it takes the request */
-    struct addr client; /* the peer, or the client that a trusted proxy reports */
-    uint16_t status;    /* of the local response; 0: an endpoint is needed */
-    char cause[1024];   /* with a status */
+    bool undecided;            /* `matched` could not be evaluated, so it takes the request */
+    struct addr client;        /* the peer, or the client that a trusted proxy reports */
+    uint16_t status;           /* of the local response; 0: an endpoint is needed */
+    char cause[1024];          /* with a status */
+    bool is_handshake_refused; /* the peer is banned or denied, so it never sees the status */
 };
 
 /* Fails if the configuration cannot be compiled. */

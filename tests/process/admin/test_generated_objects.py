@@ -232,7 +232,8 @@ class Subject:
                 expected = expected - {444} | {None}
             if scheme == "https" and tls.get("termination") in ("Passthrough", "Stream"):
                 expected = {code if code == ORIGIN_STATUS else None for code in expected}
-            if scheme == "https" and "TLS handshakes fail" in str(status):
+            if scheme == "https" and ("TLS handshakes fail" in str(status)
+                                      or "the TLS handshake is refused" in str(explained["steps"])):
                 expected = {None}
             port = self.https_port if scheme == "https" else self.node.http_port
             got = self.request(("127.0.0.1", port), host, path, scheme == "https")

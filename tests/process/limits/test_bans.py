@@ -121,6 +121,19 @@ def test_the_nodes_own_traffic_is_never_cut_off(site):
     assert listed(site.owner, "127.0.0.1") == []
 
 
+def test_explain_says_when_the_handshake_is_refused(site):
+    banned, denied, proxy = new_address(), new_address(), new_address()
+    site.apply(site.settings(denyFrom=[denied], trustedProxies=[proxy]))
+    ban(site.owner, banned, proxy)
+
+    def is_refused(scheme, client):
+        result = site.owner.ctl("explain", f"{scheme}://{HOST}/", "--client", client)
+        return "the TLS handshake is refused" in result.stdout
+
+    assert is_refused("https", banned) and is_refused("https", denied)
+    assert not any((is_refused("http", banned), is_refused("https", proxy), is_refused("https", new_address())))
+
+
 def test_a_ban_is_visible(site):
     source = new_address()
     blocked = 'skein_clients_blocked_total{reason="banned"}'
