@@ -179,13 +179,13 @@ static bool on_datagram(void *ctx, const uint8_t *bytes, size_t len)
     if (crash->id == crash_handler_id()) {
         return true; /* the report is meant for a successor of this process */
     }
-    bool is_news =
-        crash->subject != 0 ? add_crash(guard, crash) : crash_is_recent(crash, time_wall_ms());
-    for (size_t i = 1; i < CRASH_LIMIT; i++) {
+    for (size_t i = 0; i < CRASH_LIMIT; i++) {
         (void)add_crash(guard, &report.crashes[i]);
     }
+    /* Gossip may have brought this crash first, but only the report names the member. */
     uint32_t suppressed = 0;
-    if (is_news && log_limit_pass(&guard->peer_log, 10, &suppressed)) {
+    if (crash_is_recent(crash, time_wall_ms()) &&
+        log_limit_pass(&guard->peer_log, 10, &suppressed)) {
         char member[GOSSIP_NAME_MAX];
         char *route = describe_subject(guard, crash->subject);
         status_node_name(guard->control->core, report.member, member, sizeof(member));

@@ -191,7 +191,7 @@ def test_requests_that_hang_block_their_route_on_all_nodes(make_cluster, origin)
             sock = stack.enter_context(socket.create_connection(("127.0.0.1", node.http_port)))
             sock.sendall(b"GET /FATAL-hang HTTP/1.1\r\nHost: buggy.test\r\nAccept-Encoding: gzip\r\n\r\n")
         until(lambda: status_of(last.http_port, "buggy.test") == 503, "the route is blocked", 60)
-    until(lambda: last.log().count("signal=hang") == 3, "each hang is logged once")
+        until(lambda: last.log().count("signal=hang") == 3, "each hang is logged once")
     assert status_of(last.http_port, "good.test") == 200
 
 
