@@ -336,17 +336,18 @@ static void say_doubt(struct share *share, const struct doubt_sight *sight)
     say_self(share);
 }
 
-/* A node that is late itself finds others late. */
+/* A node that is late itself finds others late. It stops checking only if another node checks. */
 static void watch_strain(struct share *share, uint64_t now_ms)
 {
     uint32_t strain = votes_strain(share->votes);
-    if (strain <= SHARE_STRAIN) {
+    bool has_others = share->observer_count > (share_observer(share, share->self) != NULL ? 1 : 0);
+    if (strain <= SHARE_STRAIN || !has_others) {
         share->strained_ms = 0;
     } else if (share->strained_ms == 0) {
         share->strained_ms = now_ms;
     }
     bool strained = share->strained_ms != 0 && now_ms - share->strained_ms >= SHARE_STRAIN_MS;
-    bool unfit = share->observer_count > 0 && (strained || (share->unfit && strain > 0));
+    bool unfit = has_others && (strained || (share->unfit && strain > 0));
     if (unfit == share->unfit) {
         return;
     }

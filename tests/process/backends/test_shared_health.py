@@ -5,6 +5,7 @@ nodes that look at them apart by the process at the other end, and can turn one 
 node it looks as if it were cut off.
 """
 
+import contextlib
 import time
 
 import pytest
@@ -248,6 +249,23 @@ def test_with_shards_the_owners_look(cluster, field):
         return all(asked == {pids[name] for name in owners} for asked in field.askers(4))
 
     until(only_owners, "the two owners look, and nobody else", 20)
+
+
+def test_the_last_node_does_not_leave_its_checks_to_others(make_cluster):
+    """Gossip probes of dead members fail, so the survivor takes itself for late."""
+    nodes = make_cluster(4)
+    nodes.start()
+    last, *victims = nodes
+    with contextlib.closing(Checked("e")) as origin:
+        last.api.apply(documents(backend("web", origin.address, namespace="s", healthCheck=CHECK),
+                                 route("web", "s.example.com", "web", namespace="s")))
+        until(lambda: health(last, origin).get("health") == "Up", "the endpoint is up")
+        for node in victims:
+            node.kill()
+        until(lambda: last.log().count("state=dead") == len(victims), "the others are dead", 40)
+    until(lambda: health(last, origin)["health"] == "Down", "the endpoint is down")
+    assert metric(last, "skein_health_unfit") == 0
+    assert last.log().rpartition("state=dead")[2].count("leaves health checks to others") <= 1
 
 
 def test_what_is_refused(cluster):
