@@ -99,6 +99,7 @@ def test_connections_alone_cannot_be_cluster_wide(nodes):
 
 @pytest.mark.long
 @pytest.mark.timing
+@pytest.mark.alone
 @pytest.mark.parametrize("limit", [10, 200])
 @pytest.mark.parametrize("shape", ["even", "single", "moving"])
 def test_accuracy_over_ten_seconds(nodes, show, shape, limit):
