@@ -34,6 +34,8 @@ class ForwardedDriver(Driver):
         self.addresses, self.port = self.front.addresses[:-1], self.front.port
 
     def cmd(self, line):
+        if line == "drain":  # it concerns the clients' connections
+            return self.front.cmd(line)
         result = super().cmd(line)
         if self.front is not None:
             self._mirror(*line.split())
