@@ -164,7 +164,13 @@ def test_heads_that_are_none(node, name, plain):
     assert [line for line, _, _ in seen(node)] == ["GET /after HTTP/1.1"]
 
 
-def test_malformed_heads_over_http3(node):
+def test_malformed_heads_over_http3(node, request):
+    def set_header_timeout(milliseconds):
+        node.cmd(f"set client_header_ms {milliseconds}")
+        node.cmd("apply")
+
+    set_header_timeout(60000)  # it also limits the time from the handshake to the first request
+    request.addfinalizer(lambda: set_header_timeout(1000))
     peer = node.dial(h3)
     for name, pairs in HEADS.items():
         pairs = [(":scheme", "https") if pair == (":scheme", "http") else pair for pair in pairs]
