@@ -21,13 +21,14 @@ pytestmark = pytest.mark.smoke
 GET = [(":method", "GET"), (":scheme", "http"), (":authority", "a.test"), (":path", "/")]
 POST = [(":method", "POST"), *GET[1:]]
 MEMORY_KIB = 6 * 1024
+HEADER_TIMEOUT_MS = 60000  # it also limits the time from the handshake to the first request
 
 
 @pytest.fixture(scope="module")
 def driver(tmp_path_factory):
     """a.test is a script, b.test a server that bears a thousand connections at once."""
     nginx = Nginx(tmp_path_factory.mktemp("origin"), "nginx")
-    driver = h3.Driver(workers=1, client_header_ms=1000, client_ms=1000)
+    driver = h3.Driver(workers=1, client_header_ms=HEADER_TIMEOUT_MS, client_ms=1000)
     driver.backend("nginx", nginx)
     driver.rule("/", "nginx")
     driver.host("b.test")
@@ -164,13 +165,7 @@ def test_heads_that_are_none(node, name, plain):
     assert [line for line, _, _ in seen(node)] == ["GET /after HTTP/1.1"]
 
 
-def test_malformed_heads_over_http3(node, request):
-    def set_header_timeout(milliseconds):
-        node.cmd(f"set client_header_ms {milliseconds}")
-        node.cmd("apply")
-
-    set_header_timeout(60000)  # it also limits the time from the handshake to the first request
-    request.addfinalizer(lambda: set_header_timeout(1000))
+def test_malformed_heads_over_http3(node):
     peer = node.dial(h3)
     for name, pairs in HEADS.items():
         pairs = [(":scheme", "https") if pair == (":scheme", "http") else pair for pair in pairs]
@@ -367,7 +362,13 @@ def test_cut_prefaces(node):
 
 
 @pytest.mark.parametrize("said", ["preface", "settings", "half-a-head", "half-a-frame", "no-body"])
-def test_silence_has_an_end(node, said):
+def test_silence_has_an_end(node, said, request):
+    def set_header_timeout(milliseconds):
+        node.cmd(f"set client_header_ms {milliseconds}")
+        node.cmd("apply")
+
+    set_header_timeout(1000)
+    request.addfinalizer(lambda: set_header_timeout(HEADER_TIMEOUT_MS))
     peer = node.dial(greet=False)
     words = {
         "preface": h2.PREFACE[:20],
