@@ -127,8 +127,10 @@ def test_explain_says_when_the_handshake_is_refused(site):
     ban(site.owner, banned, proxy)
 
     def is_refused(scheme, client):
-        result = site.owner.ctl("explain", f"{scheme}://{HOST}/", "--client", client)
-        return "the TLS handshake is refused" in result.stdout
+        results = [node.ctl("explain", f"{scheme}://{HOST}/", "--client", client).stdout for node in site]
+        verdicts = {"the TLS handshake is refused" in result for result in results}
+        assert len(verdicts) == 1, results
+        return verdicts.pop()
 
     assert is_refused("https", banned) and is_refused("https", denied)
     assert not any((is_refused("http", banned), is_refused("https", proxy), is_refused("https", new_address())))
@@ -186,6 +188,12 @@ def test_bad_requests_ban_nothing(site):
     for method, path in [("POST", "/v1/bans"), ("POST", "/v1/unban"), ("GET", "/v1/bans")]:
         site.api.call(method, path, {"addresses": ["::1"]} if method == "POST" else None, tenant, expect=403)
     assert listed(site.owner) == before
+
+    banned = new_address()
+    ban(site.owner, banned)
+    for client, expected in ((new_address(), 200), (banned, 403)):  # a ban applies before any route matches
+        question = {"url": f"https://{HOST}/", "client": client}
+        assert "banned" not in site.api.call("POST", "/v1/explain", question, tenant, expect=expected).text
 
 
 def test_bans_survive_restarts_and_an_unban_removes_only_what_it_saw(make_cluster):
