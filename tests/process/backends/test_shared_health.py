@@ -251,9 +251,10 @@ def test_with_shards_the_owners_look(cluster, field):
     until(only_owners, "the two owners look, and nobody else", 20)
 
 
-def test_the_last_node_does_not_leave_its_checks_to_others(make_cluster):
+@pytest.mark.parametrize("size", [4, pytest.param(8, marks=pytest.mark.long)])
+def test_the_last_node_does_not_leave_its_checks_to_others(make_cluster, size):
     """Gossip probes of dead members fail, so the survivor takes itself for late."""
-    nodes = make_cluster(4)
+    nodes = make_cluster(size)
     nodes.start()
     last, *victims = nodes
     with contextlib.closing(Checked("e")) as origin:
