@@ -308,6 +308,8 @@ net() { $python -B tests/net/run.py --bin "$top/build/$1"; }
 
 arm64() { tests/arm64/build.sh && SKEIN_BIN=$top/build/arm64/bin SKEIN_TEST_SLOW=6 pytest tests/arm64; }
 
+without_http3() { build no-http3 && SKEIN_BIN=$top/build/no-http3 SKEIN_TEST_SLOW=4 pytest tests/no_http3; }
+
 lint() { pytest tests/lint && tests/lint/run.py; }
 
 scripts() { bash -n deploy/run.sh && bash -n tests/fresh.sh && deploy/run.sh --once; }
@@ -404,6 +406,7 @@ if [ $mode = long ]; then
     section "bare Debian 12 and 13" - tests/install/run.py
     section "image and chart, kubelet" - kubelet
     section "arm64 under qemu-user" - arm64
+    section "without HTTP3" - without_http3
     section "build clang, tests" - build clang
     section "build fuzz" - build fuzz
     section fuzz fuzz tests/fuzz/run.sh fuzz build/fuzz
