@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/auxv.h>
+#include <sys/select.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -26,10 +27,18 @@ union handoff_control {
 
 static char **arguments;
 static struct handoff parent = {.fd = -1};
+static fd_set initial_fds; /* open at the start; a setting may name one as /dev/fd/N */
+static int last_initial_fd = CHILD_FD;
 
 void handoff_init(char **argv)
 {
     arguments = argv;
+    for (int fd = CHILD_FD + 1; fd < FD_SETSIZE; fd++) {
+        if (fcntl(fd, F_GETFD) >= 0) {
+            FD_SET(fd, &initial_fds);
+            last_initial_fd = fd;
+        }
+    }
     (void)signal(SIGUSR2, SIG_IGN); /* until the node can handle it */
     if (getenv(HANDOFF_VARIABLE) == NULL || fcntl(CHILD_FD, F_SETFD, FD_CLOEXEC) != 0) {
         return;
@@ -54,6 +63,19 @@ void handoff_set_parent(struct handoff channel)
     parent = channel;
 }
 
+/* Libraries such as libcurl open descriptors without close-on-exec, and each upgrade would add
+ * them to those of its predecessors. Returns an errno value, or 0. */
+static int close_later_fds(posix_spawn_file_actions_t *actions)
+{
+    for (int fd = CHILD_FD + 1; fd < last_initial_fd; fd++) {
+        int error = FD_ISSET(fd, &initial_fds) ? 0 : posix_spawn_file_actions_addclose(actions, fd);
+        if (error != 0) {
+            return error;
+        }
+    }
+    return posix_spawn_file_actions_addclosefrom_np(actions, last_initial_fd + 1);
+}
+
 /* Returns an errno value, or 0. */
 static int spawn(const char *path, int fd, pid_t *ret_pid)
 {
@@ -71,6 +93,9 @@ static int spawn(const char *path, int fd, pid_t *ret_pid)
     memcpy(variables, environ, count * sizeof(*variables));
     variables[count] = variable;
     error = posix_spawn_file_actions_adddup2(&actions, fd, CHILD_FD);
+    if (error == 0) {
+        error = close_later_fds(&actions);
+    }
     if (error == 0) {
         error = posix_spawn(ret_pid, path, &actions, NULL, arguments, variables);
     }

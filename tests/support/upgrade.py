@@ -75,12 +75,12 @@ def install(node, program=SKEIND):
     return link
 
 
-def start_installed(node, program=SKEIND, join=(), extra=()):
+def start_installed(node, program=SKEIND, join=(), extra=(), pass_fds=()):
     """As Node.start, through a path that install() can change. Waits until the node is ready."""
     env = node.environment()
     with open(node.log_path, "ab") as log:
         node.process = subprocess.Popen([install(node, program), *node.arguments(join), *extra],
-                                        stdout=log, stderr=log, stdin=subprocess.DEVNULL, env=env)
+                                        stdout=log, stderr=log, stdin=subprocess.DEVNULL, env=env, pass_fds=pass_fds)
     return node.wait_ready()
 
 

@@ -1,6 +1,7 @@
 """In-place upgrades by SIGUSR2, without a service manager."""
 
 import contextlib
+import fcntl
 import os
 import re
 import signal
@@ -19,6 +20,7 @@ from support.cluster import BIN, SKEIND, Cluster, skeinctl
 from support.echo import Echo, ok
 from support.non_owner import start_sharded
 from support.origin import Origin
+from support.otlp import Collector
 from support.ports import free_port
 from support.upgrade import Generations, Process, TunnelOrigin, echoes, install, open_tunnel, start_installed
 from support.upgrade_faults import STAGES, expect_failure, install_faulty, install_script
@@ -85,6 +87,39 @@ def test_connections_and_writes_survive_upgrades(stack, tmp_path):
         tunnel.close()
     assert all(process.exits() for process in processes[:-1]) and node.wait_exit() == 0
     assert skeinctl("get", "routes", server=f"unix://{node.socket}").returncode == 0
+
+
+def sockets(pid):
+    """Returns their inodes."""
+    targets = []
+    for fd in os.listdir(f"/proc/{pid}/fd"):
+        with contextlib.suppress(FileNotFoundError):
+            targets.append(os.readlink(f"/proc/{pid}/fd/{fd}"))
+    return set(re.findall(r"socket:\[(\d+)\]", " ".join(targets)))
+
+
+@pytest.mark.parametrize("lowest_fd", [4, 200])
+def test_upgrade_passes_on_only_the_descriptors_of_the_start(stack, tmp_path, lowest_fd):
+    """The exporter of spans uses libcurl, whose sockets lack close-on-exec. They are above or below the log."""
+    access_log = tmp_path / "access.log"
+    with access_log.open("ab") as file:
+        fd = fcntl.fcntl(file, fcntl.F_DUPFD_CLOEXEC, lowest_fd)
+    stack.callback(os.close, fd)
+    node = make_cluster(stack, tmp_path, 1)[0]
+    node.access_log = f"/dev/fd/{fd}"
+    processes = follow(stack, start_installed(node, pass_fds=[fd]).data)
+    collector = stack.enter_context(contextlib.closing(Collector(decodes=False)))
+    add_routes(stack, node)
+    node.api.put("settings", "default", {"tracing": {"url": collector.url}})
+    until(lambda: node.get("web.test") and collector.requests, "spans are exported", pause=0.2)
+
+    before = sockets(processes[0].pid)
+    processes.upgrade()
+    assert processes[0].exits()
+    listening = subprocess.check_output(["ss", "-tuxlneH"], text=True)
+    assert {inode for inode in before & sockets(processes[1].pid) if not re.search(rf"\b{inode}\b", listening)} == set()
+    node.get("web.test", "/after")
+    until(lambda: b"/after" in access_log.read_bytes(), "the new process writes to the same log")
 
 
 def test_upgrade_waits_for_the_request_of_a_new_admin_connection(stack, tmp_path):
