@@ -152,5 +152,6 @@ class SoakSite(FeatureSite):
                     "descriptors": len(os.listdir(folder / "fd")), "threads": len(os.listdir(folder / "task"))})
         audit = _file_bytes(node.data, "audit.log*")
         return {"processes": len(processes), "disk": _file_bytes(node.data, "*") - audit, "audit log": audit,
+                "database": _file_bytes(node.data, "skein.db"),
                 **{name: max((one[name] for one in processes), default=0)
                    for name in ("memory", "descriptors", "threads")}}
