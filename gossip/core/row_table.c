@@ -92,6 +92,7 @@ static void slot_remove(struct row_table *table, const struct kv_entry *entry)
     for (size_t at = slot_after(table, hole); table->slots[at].no != 0;
          at = slot_after(table, at)) {
         size_t home = slot_home(table, table->slots[at].key_hash);
+        /* NOLINTNEXTLINE(clang-analyzer-core.DivideZero): a table with an entry has slots */
         if ((at + count - home) % count >= (at + count - hole) % count) {
             table->slots[hole] = table->slots[at];
             hole = at;

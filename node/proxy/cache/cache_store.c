@@ -164,6 +164,7 @@ static void leave(struct cache *cache, struct cache_member *member)
     }
     DL_DELETE(label->members, member);
     if (label->members == NULL) {
+        /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): the table contains this label */
         HASH_DELETE(hh, cache->labels, label);
         mem_free(label);
     }
