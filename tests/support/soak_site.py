@@ -151,7 +151,8 @@ class SoakSite(FeatureSite):
                     "memory": int((folder / "statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE"),
                     "descriptors": len(os.listdir(folder / "fd")), "threads": len(os.listdir(folder / "task"))})
         audit = _file_bytes(node.data, "audit.log*")
-        return {"processes": len(processes), "disk": _file_bytes(node.data, "*") - audit, "audit log": audit,
-                "database": _file_bytes(node.data, "skein.db"),
+        disk = _file_bytes(node.data, "*") - audit
+        return {"processes": len(processes), "disk": disk, "audit log": audit,
+                "disk without WAL": disk - _file_bytes(node.data, "*-wal"),
                 **{name: max((one[name] for one in processes), default=0)
                    for name in ("memory", "descriptors", "threads")}}

@@ -47,7 +47,7 @@ BOUNDS = {
 }
 # Caches and the history fill during the first minutes, so only a longer run can show a leak.
 GROWTH_FROM_S, GROWTH_PARTS = 600, 5
-GROWTH_ALLOWED = {"memory": 1.05, "descriptors": 1.25, "threads": 1, "disk": 1.1, "database": 1.1}
+GROWTH_ALLOWED = {"memory": 1.05, "descriptors": 1.25, "threads": 1, "disk": 1.1, "disk without WAL": 1.1}
 
 
 @pytest.fixture
@@ -124,12 +124,11 @@ def exceeds(site, name, value):
 def check_growth(site, samples):
     """Growth is steady if the median of each part of the second half is above that of the part before.
 
-    Only the database outlasts a restart. The other figures of a restarted node, and its write-ahead log, follow
-    the random time since its last start.
+    The size of a restarted node's write-ahead log (WAL) follows the random time since its last start.
     """
     steady = {node.name for node in site.steady}
     for (node, name), series in samples.items():
-        if name in GROWTH_ALLOWED and applies(site, name) and (node in steady or name == "database"):
+        if name in GROWTH_ALLOWED and applies(site, name) and (node in steady or name != "disk"):
             values = [value for time, value in series if time >= series[-1][0] - SECONDS / 2]
             size = len(values) // GROWTH_PARTS
             medians = [statistics.median(values[part * size:][:size]) for part in range(GROWTH_PARTS)]
