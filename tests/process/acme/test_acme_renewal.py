@@ -168,10 +168,10 @@ def test_short_lived_certificates_renew_despite_the_quota(node, tmp_path):
 
 @pytest.mark.long
 def test_retries_come_sooner_as_the_expiry_approaches(node, ca):
-    end = int(time.time()) + 20
+    end = int(time.time()) + 55  # eight attempts take about 32 s, and 64 s with plain doubling
     old = ca.pki.leaf("urgent.test", span=("20000101000000Z", time.strftime("%Y%m%d%H%M%SZ", time.gmtime(end))))
     ca.intercept = lambda request: "urgent.test" in request.payload and problem(400, "dns", "SERVFAIL")
     apply(node, settings(ca, retryInterval="1s"), site("urgent"),
           certificate("acme.urgent.test", old, annotations={"skein/acme-directory": ca.settings["directory"]}))
-    until(lambda: len(ca.orders("urgent.test")) >= 8, "eight attempts", 30)
-    assert ca.orders("urgent.test")[7].time < end + 10  # plain doubling needs 64 s
+    until(lambda: len(ca.orders("urgent.test")) >= 8, "eight attempts", 60)
+    assert ca.orders("urgent.test")[7].time < end
