@@ -199,6 +199,7 @@ def test_a_rollback_reports_lost_protection_and_empties_no_backend(cluster, make
 
 
 @pytest.mark.long
+@pytest.mark.alone  # if the client slows down by a fifth, its requests really are missing
 def test_requests_that_move_to_a_working_route_are_not_missing(cluster, make_origin):
     """Unrelated requests for an unknown host begin at the same moment."""
     node, good = cluster[0], make_origin("good")
