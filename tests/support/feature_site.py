@@ -116,7 +116,7 @@ class FeatureSite(Site):
         assert program.stdout.readline() == b"ready\n"
         (self.folder / "waf.conf").write_text('SecRule REQUEST_URI "@contains attack" "id:1,phase:2,deny,log"\n')
         self.ports["waf"] = self.enter_context(SkeinWaf(folder, "--rules", folder)).port
-        self.provider, self._sign_in_lock = self.closing(MockProvider()), threading.Lock()
+        self.provider, self.sign_in_lock = self.closing(MockProvider()), threading.RLock()
         for node in self.nodes:
             node.access_log = self.folder / f"{node.name}.log"
 
@@ -161,7 +161,7 @@ class FeatureSite(Site):
         return {"kind": "Settings", "metadata": {"name": "default"}, "spec": spec}
 
     def _sign_in(self, client, user):
-        with self._sign_in_lock:
+        with self.sign_in_lock:
             self.provider.claims = self.provider.userinfo = {"sub": user}
             status, headers, _ = client.request("/", headers={"accept": "text/html"})
             assert status == 302, (status, headers)

@@ -151,12 +151,16 @@ def run_visits(site, rng, stop, kind=SoakVisit, hosts=tuple(HOSTS)):
     while not stop.is_set():
         name, node, protocol = rng.choice(hosts), rng.choice(site.nodes), rng.choice(TCP_CLIENTS)
         host, client, step, start = f"{name}.site.test", None, "connect", journal.now()
+        key = name, protocol.endswith("tls"), start // SESSION_S
+        needs_provider = key not in sessions and "auth_oidc" in HOSTS[name]
         try:
-            client = FarClient(node, protocol, host, journal.now)
-            key = name, client.scheme, start // SESSION_S
-            if key not in sessions:
-                step = "sign in"
-                sessions[key] = client.perform(functools.partial(site.identity, client, HOSTS[name], user), on_closed)
+            # A client waits before it connects, because a node closes a connection whose first request is late.
+            with site.sign_in_lock if needs_provider else contextlib.nullcontext():
+                start = journal.now()
+                client = FarClient(node, protocol, host, journal.now)
+                if key not in sessions:
+                    step, sign_in = "sign in", functools.partial(site.identity, client, HOSTS[name], user)
+                    sessions[key] = client.perform(sign_in, on_closed)
             visit = kind(rng, client, user, sessions[key][0], stop)
             visit.secret = sessions[key][1]
             for action in visit.choose_actions():
