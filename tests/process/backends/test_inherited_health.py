@@ -39,7 +39,7 @@ class HealthSite(Site):
         super().__init__(folder, size)
         self.good, self.sick = self.closing(Checked("good")), self.closing(Checked("sick"))
         self.sick.cut = fail_slowly
-        self.port = free_port()
+        self.port, self.sends_tcp = free_port(), True
         self.served = {node.name: 0 for node in self}
         self.done = threading.Event()
         self.client = threading.Thread(target=self.send, daemon=True)
@@ -87,7 +87,8 @@ class HealthSite(Site):
                 return
             try:
                 answers = [node.get(host, timeout=5) for host in HOSTS]
-                answers.append(client.request(self.port, "GET", "/", host=node.tcp_host, timeout=5))
+                if self.sends_tcp:
+                    answers.append(client.request(self.port, "GET", "/", host=node.tcp_host, timeout=5))
             except (OSError, http.client.HTTPException):
                 continue  # the node is restarting
             self.served[node.name] += all(answer.status == 200 for answer in answers)
@@ -207,6 +208,7 @@ def test_a_sole_owner_of_the_previous_release_passes_its_verdicts_on(make_site):
     site = make_site(2)
     old = site[0]
     old.program = skeind_of(SECOND)
+    site.sends_tcp = False  # 0.2 drops a port's verdicts as soon as it loses the port, and a host's 5 s later
     site.start(site.nodes, owners=1)
     old.api.put("nodes", old.name, {"drain": True})
     until(lambda: site[1].api.metric("skein_health_targets") >= 6, "the new node owns everything")
