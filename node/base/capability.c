@@ -17,6 +17,7 @@ static const char *first_version(enum capability capability)
     case CAPABILITY_CACHE:
     case CAPABILITY_CRASH_REPORTS:
     case CAPABILITY_GUARDS:
+    case CAPABILITY_HEALTH_HANDOVER:
     case CAPABILITY_IMPLICIT_OBJECTS:
     case CAPABILITY_LEASES:
     case CAPABILITY_OIDC:

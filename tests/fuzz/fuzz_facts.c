@@ -20,6 +20,7 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/traffic/reports.h"
 
+#include <stdio.h>
 #include <string.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -188,7 +189,7 @@ static void world_init(struct world *world)
     *world = (struct world){.now_ms = 1000};
     world->facts = facts_new();
     world->core = gossip_new(&self, &(struct gossip_settings){0}, &gossip_ops, world, 1);
-    world->reports = (struct reports){world->core, json_object()};
+    reports_init(&world->reports, world->core);
     world->votes = votes_new(world->core, world->facts);
     votes_listen(world->votes, &votes_ops, world);
     world->claims = claim_new(SELF, 1, &claim_ops, NULL);
@@ -196,6 +197,7 @@ static void world_init(struct world *world)
         struct gossip_member member = {.id = id, .generation = 1, .addr = self.addr};
         member.name[0] = 'r';
         member.name[1] = (char)('0' + id);
+        (void)snprintf(member.version, sizeof(member.version), "%s", id % 2 ? "0.2.0" : "0.4.0");
         ASSERT(gossip_load_member(world->core, &member, &err) == RC_OK);
     }
 }
@@ -224,12 +226,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     read_load(&world);
     read_listeners(&world);
     json_decref(reports_about(&world.reports, "a/b"));
+    reports_expire(&world.reports, UINT64_MAX);
+    ASSERT(json_object_size(world.reports.withdrawn) == 0);
     claim_stop(world.claims, world.now_ms);
     claim_free(world.claims);
     vips_memory_deinit(&world.memory);
     votes_free(world.votes);
     gossip_free(world.core);
     facts_free(world.facts);
-    json_decref(world.reports.index);
+    reports_deinit(&world.reports);
     return 0;
 }

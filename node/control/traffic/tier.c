@@ -134,6 +134,7 @@ static void tier_tick(void *self, struct control *control)
             owner_health_tick(tier->health);
         }
     }
+    reports_expire(&tier->reports, gossip_net_now().mono_ms);
     meter_tick(tier->meter, read_clocks());
     failures_tick(&tier->failing, tier->meter, &tier->reports);
     failures_outdate(tier->failing, tier->changes);
@@ -432,7 +433,7 @@ static int tier_new(struct control *control, struct err_info *err UNUSED)
     tier->changes = json_object();
     tier->backend_problems = json_object();
     tier->meter = meter_new(read_clocks());
-    tier->reports = (struct reports){control->core, json_object()};
+    reports_init(&tier->reports, control->core);
     tier->health = owner_health_new(control->routing, &tier->reports);
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         rpc_register(control->net, queries[i].method, queries[i].serve, tier);
@@ -448,7 +449,7 @@ static void tier_free(void *self)
     failures_free(&tier->failing);
     json_decref(tier->changes);
     json_decref(tier->backend_problems);
-    json_decref(tier->reports.index);
+    reports_deinit(&tier->reports);
     tails_deinit(&tier->tails);
     meter_free(tier->meter);
     mem_free(tier);

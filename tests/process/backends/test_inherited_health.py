@@ -6,6 +6,7 @@ waits, so a node can only avoid it by inheriting the verdict.
 
 import http.client
 import itertools
+import signal
 import threading
 import time
 
@@ -50,16 +51,17 @@ class HealthSite(Site):
                 backend("tcp", self.good.address, self.sick.address, **spec),
                 backend("name", self.good.address, f"localhost:{self.sick.port}", **spec)]
 
-    def start(self, nodes, owners=None, check=None, flags=FLAGS):
+    def start(self, nodes, owners=None, check=None, flags=FLAGS, port_owner=None):
         for node in nodes:
             node.start(join=[] if node is nodes[0] else [nodes[0].gossip_address], extra=flags)
         self.wait_ready()
-        objects = [*self.backends(check), route("address", HOSTS[0], "address"), route("name", HOSTS[1], "name"),
-                   tcp_route("tcp", self.port, "tcp")]
         if owners:
-            objects.append({"kind": "Shard", "metadata": {"name": "all"}, "spec": {"owners": owners}})
             self.wait_owners()
-        nodes[0].api.apply(documents(*objects))
+            nodes[0].api.put("shards", "all", {"owners": owners})
+        if port_owner:
+            until(lambda: self.try_port(port_owner), f"a port that {port_owner.name} owns", 30)
+        nodes[0].api.apply(documents(*self.backends(check), route("address", HOSTS[0], "address"),
+                                     route("name", HOSTS[1], "name"), tcp_route("tcp", self.port, "tcp")))
         until(lambda: all(node.api.get("backends", name)["status"].get("ready") == 1
                           for node in nodes for name in ("address", "name", "tcp")), "the verdicts", 30)
         if owners == 1:
@@ -67,6 +69,11 @@ class HealthSite(Site):
         self.client.start()
         self.callback(self.client.join)
         self.callback(self.done.set)
+
+    def try_port(self, owner):
+        self.port = free_port()
+        owner.api.apply(documents(backend("tcp", self.good.address), tcp_route("tcp", self.port, "tcp")))
+        return owner.api.get("tcproutes", "tcp")["status"]["nodes"] == [owner.name]
 
     def has_spread_verdicts(self):
         """A verdict leaves with the next gossip round. A probe would carry any that is still waiting."""
@@ -208,11 +215,31 @@ def test_a_sole_owner_of_the_previous_release_passes_its_verdicts_on(make_site):
     site = make_site(2)
     old = site[0]
     old.program = skeind_of(SECOND)
-    site.sends_tcp = False  # 0.2 drops a port's verdicts as soon as it loses the port, and a host's 5 s later
+    site.sends_tcp = False  # 0.2 serves connections that arrive just after it has lost the port without verdicts
     site.start(site.nodes, owners=1)
     old.api.put("nodes", old.name, {"drain": True})
     until(lambda: site[1].api.metric("skein_health_targets") >= 6, "the new node owns everything")
     site.check("the new owner")
+    site.check_recovery()
+
+
+@pytest.mark.long
+def test_a_late_successor_inherits_the_verdicts_that_the_previous_release_has_withdrawn(make_site):
+    site = make_site(2)
+    old, new = site
+    old.program = skeind_of(SECOND)
+    site.sends_tcp = False
+    site.start(site.nodes, owners=1, port_owner=old)
+    facts = old.api.metric("skein_gossip_facts_set_total")
+    new.process.send_signal(signal.SIGSTOP)
+    try:
+        old.api.put("nodes", old.name, {"drain": True}, ack=None)
+        until(lambda: old.api.metric("skein_gossip_facts_set_total") >= facts + 4,
+              "0.2 withdraws its two votes and its two reports")
+    finally:
+        new.process.send_signal(signal.SIGCONT)
+    until(lambda: new.api.metric("skein_health_targets") >= 6, "the new node owns everything")
+    assert [client.request(site.port, "GET", "/", host=new.tcp_host).text for _ in range(8)] == ["good"] * 8
     site.check_recovery()
 
 
