@@ -68,6 +68,10 @@ while [ $# != 0 ]; do
     shift
 done
 [ ${#selected[@]} = 0 ] || mode=long
+# These sections include the tests of deploy/run.sh, which expect that its build exists.
+case " ${selected[*]} " in
+*" processes "* | *" line-coverage "*) selected+=(deploy-run-sh-once) ;;
+esac
 
 if [ "$(id -u)" != 0 ]; then
     echo "tests/run.sh: the tests create namespaces, so they need root" >&2
