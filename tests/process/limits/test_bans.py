@@ -243,7 +243,7 @@ def test_the_limit_is_reported(make_cluster):
         ban(node, *(f"2001:db8:{batch}::{i + 1:x}" for i in range(1000)), duration="1h")
     assert "at most 100000 bans" in ban(cluster[0], "192.0.2.1", expect=409)["detail"]
     ban(cluster[0], "2001:db8::1", duration="2h")
-    assert len(json.loads(cluster[1].ctl("bans", "-o", "json").stdout)["items"]) == 100000
+    assert len(json.loads(cluster[1].ctl("bans", "-o", "json", timeout=120).stdout)["items"]) == 100000
     unban(cluster[1], "2001:db8::1")
     ban(cluster[0], "192.0.2.1")
 
