@@ -537,6 +537,7 @@ def test_a_blocked_port_between_nodes_resets_nothing_and_the_front_serves(tmp_pa
             QuicSite(tmp_path, nginx, 2) as site:
         owner, front = site.start().nodes
         peer = site.connect(owner, "owned.test")
+        assert peer.ask()[0] == 200  # the owner closes a connection that sends no request for 10 s
         relay_port, = re.findall(r"protocol=cluster-udp address=[\d.]+:(\d+)", owner.log())
         gossip_filter.drop(f"udp dport {relay_port}")
         until(lambda: front.api.metric("skein_hop_unreachable_members") == 1, "the front reports it", 30)
