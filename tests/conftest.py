@@ -10,11 +10,15 @@ import pytest
 
 pytest.register_assert_rewrite("support")
 
-from support import process_logs  # noqa: E402
+from support import cpu_time, process_logs  # noqa: E402
 
 LONG = bool(os.environ.get("SKEIN_LONG"))
 TIMEOUT = float(os.environ.get("SKEIN_TEST_TIMEOUT", 3600 if LONG else 300))
 LOGS = pytest.StashKey()
+
+
+def pytest_configure(config):
+    config.pluginmanager.register(cpu_time)
 
 
 def pytest_collection_modifyitems(config, items):
