@@ -16,7 +16,7 @@ from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(TOP / "tests/structure"))
+sys.path[:0] = [str(TOP / "tests"), str(TOP / "tests/structure")]
 import rules  # noqa: E402
 
 FLOOR_PERCENT = 70

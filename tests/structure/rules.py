@@ -11,6 +11,8 @@ import re
 import shutil
 import subprocess
 
+from support.files import project_files
+
 # ---- what is allowed ----
 
 TOP_LEVEL = {
@@ -139,16 +141,10 @@ TEXT_FILES = (
 
 def load(root):
     """The repository's files: what git tracks, and what it would track if it were added."""
-    names = subprocess.run(
-        ["git", "-c", "safe.directory=*", "ls-files", "-z", "-co", "--exclude-standard"],
-        cwd=root, check=True, stdout=subprocess.PIPE,
-    ).stdout.decode().split("\0")
     tree = {}
-    for name in filter(None, names):
-        path = os.path.join(root, name)
-        if os.path.isfile(path) and not os.path.islink(path):
-            with open(path, "rb") as file:
-                tree[name] = file.read()
+    for name in project_files(root):
+        with open(os.path.join(root, name), "rb") as file:
+            tree[name] = file.read()
     return tree
 
 
