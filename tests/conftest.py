@@ -11,9 +11,10 @@ import pytest
 pytest.register_assert_rewrite("support")
 
 from support import cpu_time, process_logs  # noqa: E402
+from support.size import LONG, SCALE  # noqa: E402
+from support.wait import SLOW  # noqa: E402
 
-LONG = bool(os.environ.get("SKEIN_LONG"))
-TIMEOUT = float(os.environ.get("SKEIN_TEST_TIMEOUT", 3600 if LONG else 300))
+TIMEOUT = float(os.environ.get("SKEIN_TEST_TIMEOUT", (1200 if LONG else 150) * max(SLOW, 2)))
 LOGS = pytest.StashKey()
 
 
@@ -22,7 +23,7 @@ def pytest_configure(config):
 
 
 def pytest_collection_modifyitems(config, items):
-    for marker, is_wanted in (("long", LONG), ("soak", config.option.markexpr == "soak")):
+    for marker, is_wanted in (("scale", SCALE), ("long", LONG), ("soak", config.option.markexpr == "soak")):
         if not is_wanted:
             config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker(marker)])
             items[:] = [item for item in items if not item.get_closest_marker(marker)]
