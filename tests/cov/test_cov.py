@@ -1,35 +1,21 @@
-"""The coverage check, on a small program that is compiled and run as CMake would."""
+"""The coverage check, on the program that sample.py builds."""
 
 import runpy
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
+from sample import FOLDER, SOURCES
 
 COV = runpy.run_path(str(Path(__file__).with_name("run.py")))
-SOURCES = {
-    "store/main.c": "int half(int n);\nint main(void)\n{\n    return half(0);\n}\n",
-    "store/half.c": "int half(int n)\n{\n    if (n > 0) {\n        n *= 2;\n    }\n    return n;\n}\n",
-    "store/table.c": "const int table[] = {1, 2};\n",
-    "proto/unused.c": "int unused(void)\n{\n    return 1;\n}\n",
-}
 
 
 @pytest.fixture(name="top", scope="module")
-def fixture_top(tmp_path_factory):
-    top = tmp_path_factory.mktemp("cov").resolve()
-    build = top / "build"
-    objects = []
-    for path, text in SOURCES.items():
-        unit, name = path.split("/")
-        objects.append(build / unit / "CMakeFiles/unit.dir" / f"{name}.o")
-        objects[-1].parent.mkdir(parents=True, exist_ok=True)
-        (top / unit).mkdir(exist_ok=True)
-        (top / path).write_text(text)
-        subprocess.run(["gcc", "--coverage", "-c", top / path, "-o", objects[-1]], cwd=build, check=True)
-    subprocess.run(["gcc", "--coverage", *objects[:3], "-o", build / "program"], check=True)
-    subprocess.run([build / "program"], check=True)
-    return top
+def fixture_top():
+    shutil.rmtree(FOLDER / "build/fuzz-results", ignore_errors=True)
+    subprocess.run([FOLDER / "build/program"], check=True)
+    return FOLDER
 
 
 @pytest.fixture(name="evaluate")

@@ -6,27 +6,13 @@ import subprocess
 import pytest
 
 from support.api import backend, documents, route
+from support.cluster import BIN
 from support.dns_lab import CHECK, Lab
 from support.netns import private_network
 from support.non_owner import start_sharded
 from support.wait import until
 
 SRV = "_http._tcp.web.test"
-NSS_MODULE = r"""
-#include <netdb.h>
-#include <nss.h>
-#include <string.h>
-int _nss_fixed_gethostbyname2_r(const char *name, int family, struct hostent *host, char *buffer, size_t size,
-                                int *error, int *host_error) {
-    static char *addresses[] = {"\177\0\0\77", NULL};
-    if (family != AF_INET || strncmp(name, "nss", 3) != 0) {
-        *host_error = HOST_NOT_FOUND;
-        return NSS_STATUS_NOTFOUND;
-    }
-    *host = (struct hostent){"nss", addresses + 1, AF_INET, 4, addresses};
-    return NSS_STATUS_SUCCESS;
-}
-"""
 
 
 @pytest.fixture(name="lab")
@@ -82,8 +68,7 @@ def test_system_search_list_hosts_file_and_their_changes(lab):
 
 @pytest.mark.parametrize("modules, winner", [("files fixed dns", 63), ("files dns fixed", 2), ("fixed", 63)])
 def test_system_nss_modules_keep_their_order(lab, modules, winner):
-    subprocess.run(["gcc", "-shared", "-fPIC", "-xc", "-", "-o", lab.folder / "libnss_fixed.so.2"],
-                   input=NSS_MODULE, text=True, check=True)
+    (lab.folder / "libnss_fixed.so.2").symlink_to(f"{BIN}/unit/nss_fixed.so")
     lab.serve(host("nss-both.test", "127.0.0.2"))
     lab.start(modules)
     lab.apply("nss-only.test:80", "nss-both.test:80")
