@@ -178,7 +178,7 @@ Include /usr/share/modsecurity-crs/rules/*.conf
             for path in ("/?own=rule", "/?q=../../etc/passwd")] == [418, 403]
 
 
-def test_an_upgrade_from_the_last_release_needs_no_crds(kube, make_ns, ns, pods, install, runner, tmp_path):
+def test_an_upgrade_from_0_3_needs_no_crds(kube, make_ns, ns, pods, install, runner, tmp_path):
     system, old = make_ns(), tmp_path / "release"
     old.mkdir()
     releases.extract(releases.THIRD, old)

@@ -77,7 +77,7 @@ def test_zones_wait_for_the_upgrade_of_the_nodes(kube, ns, pods, tmp_path):
         wait_backend(node, ns, True, "a", "b")
 
 
-def test_a_field_that_the_latest_release_lacks_waits_for_the_upgrade_of_the_nodes(kube, ns, pods, tmp_path):
+def test_a_field_that_0_3_lacks_waits_for_the_upgrade_of_the_nodes(kube, ns, pods, tmp_path):
     def buffers():
         routes = node.api.list("routes", f"?namespace={ns}")
         return [item["spec"].get("bufferChunkedRequests", False) for item in routes]

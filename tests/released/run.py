@@ -18,14 +18,12 @@ sys.path.insert(0, str(HERE.parent))
 from support import releases  # noqa: E402
 from support.cluster import BIN, TOP  # noqa: E402
 
-# What tests/run.sh installs, and the builds of earlier releases.
-SHARED = ("aioquic", "http-cache-tests", "oidc-provider", "openapi-clients", "otlp", "releases")
+# What tests/run.sh installs.
+SHARED = ("aioquic", "http-cache-tests", "oidc-provider", "openapi-clients", "otlp")
 NO_TEST_SELECTED = 5
 # The rows that must remain in pages that the current tests compare with the binaries.
 INTERFACES = {"reference/settings.md": r"^\| `(\w+\.[\w.]+)` \|(?:.*(Default: `.*?`))?",
-              "reference/metrics.md": r"^\| `\w+` \|.*?\|.*?\|", "guides/observability.md": r"^\| `\w+` \| \d+ \|"}
-# Where the rows of a released page are now.
-MOVED = {"guides/observability.md": "reference/logs.md"}
+              "reference/metrics.md": r"^\| `\w+` \|.*?\|.*?\|", "reference/logs.md": r"^\| `\w+` \| \d+ \|"}
 
 
 def check_out():
@@ -35,16 +33,13 @@ def check_out():
     releases.extract(releases.LATEST, tree)
     for name in SHARED:
         (tree / "build" / name).symlink_to(tree.parent / name)
-    if os.environ.get("SKEIN_LONG"):  # the copy has no history to build them from
-        for version in (releases.FIRST, releases.SECOND):
-            for program in ("skeind", "skeinctl"):
-                releases.program_of(version, program)
+    (tree / "build/releases").symlink_to(releases.FOLDER)  # the copy has no history to build them from
     return tree
 
 
 def check_interfaces(tree):
     for page, pattern in INTERFACES.items():
-        paths = Path(tree, "docs", page), Path(TOP, "docs", MOVED.get(page, page))
+        paths = Path(tree, "docs", page), Path(TOP, "docs", page)
         old, new = (set(re.findall(pattern, path.read_text(), re.M)) for path in paths)
         assert old and old <= new, f"{page} has lost or changed {old - new}"
 
@@ -54,10 +49,10 @@ def main():
     check_interfaces(tree)
     # test_deploy.py builds the sources beside it, so it would not run the current binaries.
     pytest = [sys.executable, "-m", "pytest", "-q", "-rfEsx", "-p", "known_differences", "tests/process",
-              "--ignore=tests/process/test_deploy.py", *sys.argv[1:]]
+              "--ignore=tests/process/setup/test_deploy.py", *sys.argv[1:]]
     env = {"SKEIN_TEST_SLOW": "3", **os.environ, "SKEIN_BIN": BIN, "PYTHONPATH": str(HERE)}
     codes = {subprocess.run([*pytest, *selection], cwd=tree, env=env, check=False).returncode for selection in (
-        ["-m", "not alone", "-n", str(len(os.sched_getaffinity(0)) + 3), "--dist", "loadgroup"], ["-m", "alone"])}
+        ["-m", "not alone", "-n", str(len(os.sched_getaffinity(0)) + 3), "--dist", "loadfile"], ["-m", "alone"])}
     return 0 if codes - {NO_TEST_SELECTED} == {0} else 1
 
 

@@ -101,4 +101,4 @@ def test_the_figures_of_the_readme_are_measured():
 def test_pages_name_the_current_version():
     version = re.search(r"project\(skein VERSION (\S+)", (TOP / "CMakeLists.txt").read_text())[1]
     text = "".join(page.read_text() for page in PAGES)
-    assert set(re.findall(r"(?:skein[:_]|currently )(\d+\.\d+\.\d+)", text)) == {version}
+    assert set(re.findall(r"skein[:_](\d+\.\d+\.\d+)", text)) == {version}

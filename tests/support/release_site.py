@@ -13,7 +13,7 @@ import threading
 import traceback
 
 from support import auth, client, h2, releases, udp
-from support.api import backend, route, tcp_route, udp_route
+from support.api import address_list, backend, policy, route, tcp_route, udp_route
 from support.origin import Origin
 from support.ports import free_port
 from support.tls_peers import key_file
@@ -106,6 +106,8 @@ class ReleaseSite(contextlib.ExitStack):
             self._add_second_release()
         if version not in (releases.FIRST, releases.SECOND):
             self._add_third_release()
+        if version >= releases.FOURTH:
+            self._add_fourth_release()
 
     def was_breached(self):
         return "/private" in self._web.seen
@@ -267,6 +269,16 @@ class ReleaseSite(contextlib.ExitStack):
                 sender.ask_until(b"a", b"echo a")
 
         self.checks += [cache, datagrams]
+
+    def _add_fourth_release(self):
+        self.objects += [
+            address_list("office", *ELSEWHERE), address_list("local", "127.0.0.0/8"),
+            policy("staff", {"allowFrom": ["list:office"]}, hosts=["staff.test"]), named("staff"),
+            named("no-get", allowFrom=["list:local"], denyMethods=["GET"]),
+        ]
+        self._refuses("staff.test", 403)
+        self._refuses("no-get.test", 405)
+        self.checks.append(lambda node: assert_echo(connect(node.http_port), "no-get.test"))
 
 
 class Traffic:

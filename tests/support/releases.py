@@ -1,27 +1,29 @@
-"""Builds programs of released versions from the git history, once per build folder.
+"""The programs of released versions. Tests only look them up; this command builds them from the git history:
 
-SKEIN_FIRST_RELEASE_BIN, SKEIN_SECOND_RELEASE_BIN and SKEIN_THIRD_RELEASE_BIN may name folders that already have the
-binaries. As a program, it builds skeind and skeinctl of the latest release.
+    PYTHONPATH=tests python3 -m support.releases VERSION [PROGRAM...]
+
+SKEIN_RELEASES may name another folder than build/releases for them.
 """
 
-import fcntl
 import os
 import subprocess
+import sys
 from pathlib import Path
 
-from support.cluster import TOP
+from support.files import TOP
 
 FIRST = "0.1.0"
 SECOND = "0.2.0"
 THIRD = "0.3.0"
-LATEST = THIRD
-_RELEASES = {FIRST: ("6ec7cc6", "SKEIN_FIRST_RELEASE_BIN"), SECOND: ("fe04cdf", "SKEIN_SECOND_RELEASE_BIN"),
-             THIRD: ("0a7285dc", "SKEIN_THIRD_RELEASE_BIN")}
+FOURTH = "0.4.0"
+LATEST = FOURTH
+COMMITS = {FIRST: "6ec7cc6", SECOND: "fe04cdf", THIRD: "0a7285dc", FOURTH: "09601812"}
+FOLDER = Path(os.environ.get("SKEIN_RELEASES", TOP / "build/releases")).absolute()
 
 
 def extract(version: str, folder: Path) -> None:
     """Writes the files of that version into the folder."""
-    commit = _RELEASES[version][0]
+    commit = COMMITS[version]
     archive = subprocess.run(["git", "-c", "safe.directory=*", "-C", TOP, "archive", commit],
                              stdout=subprocess.PIPE, check=False)
     if archive.returncode != 0:
@@ -34,22 +36,26 @@ def skeind_of(version: str) -> str:
 
 
 def program_of(version: str, name: str) -> str:
-    """Returns the path of a program of that version. Concurrent test processes share one build."""
-    commit, variable = _RELEASES[version]
-    if variable in os.environ:
-        return os.path.abspath(os.path.join(os.environ[variable], name))
-    source = Path(TOP, "build", "releases", commit)
-    source.mkdir(parents=True, exist_ok=True)
-    with open(source / "lock", "wb") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (source / f"built-{name}").exists():
-            extract(version, source)
-            subprocess.run(["cmake", "--preset", "dev", "-DCMAKE_C_FLAGS=-w", "-DCMAKE_C_FLAGS_DEBUG=-g1"],
-                           cwd=source, check=True)
-            subprocess.run(["cmake", "--build", "build/dev", "--target", name], cwd=source, check=True)
-            (source / f"built-{name}").touch()
+    source = FOLDER / COMMITS[version]
+    if not (source / f"built-{name}").exists():
+        raise RuntimeError(f"{name} {version} is not built: run PYTHONPATH=tests python3 -m support.releases "
+                           f"{version} {name}")
     return str(source / "build/dev" / name)
 
 
+def build(version: str, names: list[str]) -> None:
+    """The tests of a release look for the same files; see tests/released."""
+    source = FOLDER / COMMITS[version]
+    if all((source / f"built-{name}").exists() for name in names):
+        return
+    source.mkdir(parents=True, exist_ok=True)
+    extract(version, source)
+    for command in (["--preset", "dev", "-DCMAKE_C_FLAGS=-w", "-DCMAKE_C_FLAGS_DEBUG="],
+                    ["--build", "build/dev", "--target", *names]):
+        subprocess.run(["cmake", *command], cwd=source, env={**os.environ, "CCACHE_BASEDIR": str(source)}, check=True)
+    for name in names:
+        (source / f"built-{name}").touch()
+
+
 if __name__ == "__main__":
-    print(skeind_of(LATEST), program_of(LATEST, "skeinctl"), sep="\n")
+    build(sys.argv[1], sys.argv[2:] or ["skeind", "skeinctl"])

@@ -1,6 +1,6 @@
 """Writes on both sides of a partition: one that looks unchanged still wins, and one endpoint list wins whole.
 
-The mixed cluster needs SKEIN_PREVIOUS_BIN or builds 0.2.0 from git.
+The mixed cluster needs the programs of 0.2.0; see support/releases.py.
 """
 
 import contextlib

@@ -20,7 +20,8 @@ from support.wait import SLOW, until
 
 pytestmark = pytest.mark.timing
 KINDS = {**dict.fromkeys(("routes", "backends", "endpoints", "tcproutes", "certificates", "tokens", "settings",
-                          "shards"), releases.FIRST), "listeners": releases.SECOND, "udproutes": releases.THIRD}
+                          "shards"), releases.FIRST), "listeners": releases.SECOND, "udproutes": releases.THIRD,
+         "policies": releases.FOURTH, "addresslists": releases.FOURTH}
 UNEXPORTED = ("certificates", "tokens")
 
 
@@ -104,9 +105,10 @@ def check_backup_and_export(make_cluster, folder, key, site, expected):
 
 
 @pytest.mark.parametrize("version, size", [
-    pytest.param(releases.LATEST, 3, marks=pytest.mark.old_release),
+    pytest.param(releases.LATEST, 3, marks=pytest.mark.latest_release),
+    pytest.param(releases.THIRD, 3, marks=pytest.mark.old_release),
     *(pytest.param(*case, marks=pytest.mark.long)
-      for case in ((releases.FIRST, 3), (releases.SECOND, 8), (releases.THIRD, 8)))])
+      for case in ((releases.FIRST, 3), (releases.SECOND, 8), (releases.THIRD, 8), (releases.LATEST, 8)))])
 def test_rolling_upgrade(tmp_path, make_cluster, show, version, size):
     """Follows docs/guides/upgrading.md. Every other node upgrades in place, which 0.1 cannot do. The rest restart.
 
@@ -153,7 +155,7 @@ def test_rolling_upgrade(tmp_path, make_cluster, show, version, size):
 
         for number, node in enumerate(cluster):
             others = [other for other in cluster if other is not node]
-            if number > 0:
+            if number > 0 and version < releases.FOURTH:
                 assert "requires Skein" in cluster[0].api.apply(address_list("new", *ELSEWHERE), expect=422).text
             with client.Load([other.http_port for other in others], HOSTS[number], clients=2, pause=0.05) as kept_alive:
                 restarts = version == releases.FIRST or number % 2 == 0

@@ -4,8 +4,6 @@ import json
 import shutil
 import ssl
 import subprocess
-import tarfile
-from pathlib import Path
 
 import pytest
 
@@ -13,22 +11,17 @@ from support import client, releases
 from support.auth import bearer, login
 from support.cluster import skeinctl
 from support.ports import free_port
+from support.stored_files import FIXTURES, unpack
 from support.wait import until
 
-FIXTURES = Path(__file__).parents[2] / "fixtures"
-KINDS = {releases.FIRST: 11, releases.SECOND: 12, releases.THIRD: 14}
+KINDS = {releases.FIRST: 11, releases.SECOND: 12, releases.THIRD: 14, releases.FOURTH: 16}
 
 
 @pytest.fixture(params=KINDS)
 def old(request, tmp_path):
     """A folder with the files of one release, which is named after its version."""
     folder = shutil.copytree(FIXTURES / request.param, tmp_path / request.param)
-    with tarfile.open(folder / "state.tar.xz") as archive:
-        for member in archive:
-            if member.isfile():
-                path = folder / member.name
-                path.parent.mkdir(parents=True, exist_ok=True)
-                path.write_bytes(archive.extractfile(member).read())
+    unpack(folder / "state.tar.xz", folder)
     return folder
 
 
@@ -71,6 +64,8 @@ def assert_protects(node, version, has_secrets):
         credentials["key"] = {"X-API-Key": "a-key-that-only-this-fixture-has"}
         assert node.get("waf.test").status == 503 and node.get("sso.test").status in (401, 503)
         until(lambda: "hit" in curl("-i", "-HHost: alias.test", f"127.0.0.1:{node.http_port}"), "the alias is cached")
+    if version >= releases.FOURTH:
+        assert [node.get(f"{name}.test").status for name in ("listed", "staff", "no-get")] == [403, 403, 405]
     for name, headers in credentials.items():
         assert node.get(f"{name}.test").status == 401
         assert node.get(f"{name}.test", headers=headers).status == (200 if has_secrets else 401)

@@ -1,7 +1,7 @@
 """VirtualAddress.spec.detectionTime with real nodes, in the network namespaces of tests/net.
 
 tests/bench/failover.py measures the gaps.
-The mixed cluster needs SKEIN_SECOND_RELEASE_BIN or builds 0.2.0 from git.
+The mixed cluster needs the programs of 0.2.0; see support/releases.py.
 """
 
 import contextlib
