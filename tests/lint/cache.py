@@ -3,6 +3,7 @@
 import functools
 import hashlib
 import json
+import os
 import re
 import shutil
 from pathlib import Path
@@ -12,7 +13,7 @@ INCLUDE = re.compile(rb'^\s*#\s*include\s+"([^"]+)"', re.M)
 
 class PassedChecks:
     def __init__(self, top, build, files):
-        self._top, self._folder = top, build / "lint-passed"
+        self._top, self._folder = top, Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "skein/lint")
         self._folder.mkdir(parents=True, exist_ok=True)
         self._roots = (top, build / "generated")
         self._linted = {top / path for path in files}
@@ -42,4 +43,5 @@ class PassedChecks:
                 inputs[path] = (digest, path in self._linted)  # only findings in linted files count
                 pending += includes
         key = repr((self._tools, command, self._flags.get(source), inputs))
+        key = key.replace(str(self._top), "")  # all clones share the results
         return self._folder / hashlib.sha256(key.encode()).hexdigest()

@@ -4,6 +4,7 @@
 C goes through clang-tidy (source also with -Wconversion), Python through flake8 and mypy, shell through
 shellcheck, and JavaScript through eslint and tsc --checkJs. A missing tool is a failure.
 A C file that passed is checked again only when one of its inputs changes; see cache.py.
+base.txt names a commit at which all files passed.
 """
 
 import argparse
@@ -15,7 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from cache import PassedChecks  # noqa: E402
+from support.files import project_files  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
@@ -35,10 +38,27 @@ def exempt_key(path):
 def new_files():
     rows = [line.split(":") for line in (HERE / "exempt.txt").read_text().splitlines() if line[0] != "#"]
     exempt = {(unit, name) for unit, names in rows for name in names.split()}
-    listed = subprocess.check_output(["git", "-c", "safe.directory=*", "ls-files", "-co", "--exclude-standard"],
-                                     cwd=TOP, text=True).splitlines()
-    return [path for path in listed if path.endswith((".c", ".cc", ".h", ".py", ".sh", ".js"))
-            and exempt_key(path) not in exempt and (TOP / path).exists()]
+    return [path for path in project_files() if path.endswith((".c", ".cc", ".h", ".py", ".sh", ".js"))
+            and exempt_key(path) not in exempt]
+
+
+def changed_files(files, top=TOP):
+    """Those that differ from the commit in base.txt, or all if the rules differ or the clone lacks that commit."""
+    def git(*words):
+        return subprocess.check_output(["git", "-c", "safe.directory=*", "--git-dir=.git", *words], cwd=top, text=True)
+
+    try:
+        base = (top / "tests/lint/base.txt").read_text().strip()
+        changed = set(git("diff", "-z", "--name-only", "--no-renames", base, "--").split("\0"))
+        changed.update(git("ls-files", "-zo", "--exclude-standard").split("\0"))
+    except subprocess.CalledProcessError:
+        return files
+    if changed & {".clang-tidy", "tests/lint/eslint.json"}:
+        return files
+    # A change of one JavaScript module can break the types of those that import it.
+    has_javascript = any(path.endswith(".js") for path in changed)
+    return [path for path in files if path in changed or (has_javascript and path.endswith(".js"))
+            or (path.endswith(".c") and path[:-1] + "h" in changed)]
 
 
 def commands(files, build):
@@ -86,9 +106,11 @@ def findings(command, files):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--build", default="build/clang", help="a build folder with compile_commands.json")
+    parser.add_argument("--changed", action="store_true", help="check only files that changed since base.txt")
     parser.add_argument("files", nargs="*", help="check these instead of all new files")
     args = parser.parse_args()
     files = args.files or new_files()
+    chosen = changed_files(files) if args.changed else files
     passed = PassedChecks(TOP, TOP / args.build, files)
 
     def check(command):
@@ -99,9 +121,9 @@ def main():
         return lines
 
     with ThreadPoolExecutor(os.cpu_count()) as pool:
-        results = pool.map(check, commands(files, args.build))
+        results = pool.map(check, commands(chosen, args.build))
         found = sorted({line for lines in results for line in lines})
-    print(*found, f"lint: {len(files)} files, {len(found)} findings", sep="\n")
+    print(*found, f"lint: {len(chosen)} files, {len(found)} findings", sep="\n")
     return 1 if found else 0
 
 

@@ -1,6 +1,7 @@
 """Each linter accepts a clean file and reports a faulty one."""
 
 import json
+import runpy
 import subprocess
 from pathlib import Path
 
@@ -8,6 +9,11 @@ import pytest
 
 RUN = Path(__file__).with_name("run.py")
 TYPED = "/** @param {number} n */\nexport function twice(n) { return 2 * n; }\n"
+
+
+@pytest.fixture(autouse=True)
+def own_cache(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
 
 
 @pytest.mark.parametrize("name,clean,faulty,finding", [
@@ -41,4 +47,18 @@ def test_a_file_that_passed_is_checked_again_when_a_nested_include_changes(tmp_p
     for kind, code in (("long", 0), ("short", 1), ("short", 1), ("long", 0)):
         (tmp_path / "c.h").write_text(f"typedef {kind} number;\n")
         assert subprocess.run([RUN, "--build", tmp_path, tmp_path / "a.c"]).returncode == code
-        assert len(list((tmp_path / "lint-passed").iterdir())) == 1
+        assert len(list((tmp_path / "skein/lint").iterdir())) == 1
+
+
+def test_changed_files(tmp_path):
+    def changed_after(script):
+        subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
+        return runpy.run_path(str(RUN))["changed_files"](files, tmp_path)
+
+    files = ["a.c", "a.h", "b.c", "new.py", "x.js", "y.js"]
+    commit = "git add .; git -c user.name=test -c user.email=test@example.test commit -qm test"
+    assert changed_after("mkdir -p tests/lint; echo 1234567 >tests/lint/base.txt") == files
+    assert changed_after(f"git init -q; touch a.c a.h b.c x.js y.js; {commit}") == files
+    assert changed_after("git rev-parse HEAD >tests/lint/base.txt") == []
+    assert changed_after(f"echo >a.h; {commit}; echo >x.js; touch new.py") == ["a.c", "a.h", "new.py", "x.js", "y.js"]
+    assert changed_after("touch .clang-tidy") == files
