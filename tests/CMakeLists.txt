@@ -25,11 +25,25 @@ endif()
 
 # skein_link_cold(<executable>): from the ordinary code of its units. The linker would else take them for
 # a program to optimise as one, which takes seconds for each of many tests.
+# In the other builds, gold links a test in a fraction of the default linker's time.
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=gold SKEIN_HAS_GOLD)
 function(skein_link_cold name)
   if(SKEIN_HOT_UNITS AND SKEIN_TESTS)
     target_link_options(${name} PRIVATE -fno-lto -Wl,--strip-debug)
+  elseif(SKEIN_HAS_GOLD AND NOT SKEIN_HOT_UNITS AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
+    target_link_options(${name} PRIVATE -fuse-ld=gold)
   endif()
 endfunction()
+
+# The programs that the process tests run, and those of all tests without the label "scale".
+add_custom_target(process_tests DEPENDS skeind skeinctl skein-kube proxy_driver disk_faults
+  library_faults nss_fixed lock_out link_relay netprobe paced steps turn_times)
+if(TARGET skein-waf)
+  add_dependencies(process_tests skein-waf)
+endif()
+add_custom_target(small_tests)
+add_dependencies(small_tests process_tests skein_sim skein_sim_tier)
 
 # Unit tests mirror the source tree: tests/unit/node/base/test_addr.c tests node/base/addr.c and links
 # the unit node_base. One file is one program with a time limit of its own.
@@ -51,6 +65,7 @@ foreach(file ${unit_tests})
   skein_link_cold(${name})
   target_compile_options(${name} PRIVATE -Wno-missing-prototypes -Wno-cast-qual
     $<$<CONFIG:Release>:-Og -g0> $<$<CONFIG:Debug,Quick>:-O0>) # a test compiles longer than it runs
+  add_dependencies(small_tests ${name})
   add_test(NAME ${name} COMMAND ${name})
   set_tests_properties(${name} PROPERTIES TIMEOUT 300) # for what hangs; a busy machine is slow
   # These have no threads. The four single programs are simulations that are slow under TSan.
