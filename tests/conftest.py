@@ -11,6 +11,7 @@ import pytest
 pytest.register_assert_rewrite("support")
 
 from support import cpu_time, process_logs  # noqa: E402
+from support.resume import Resume  # noqa: E402
 from support.size import LONG, SCALE  # noqa: E402
 from support.wait import SLOW  # noqa: E402
 
@@ -20,6 +21,8 @@ LOGS = pytest.StashKey()
 
 def pytest_configure(config):
     config.pluginmanager.register(cpu_time)
+    if "SKEIN_PASSED" in os.environ and "PYTEST_CURRENT_TEST" not in os.environ:  # not in a pytest that a test starts
+        config.pluginmanager.register(Resume(os.environ["SKEIN_PASSED"]))
 
 
 def pytest_collection_modifyitems(config, items):

@@ -17,6 +17,7 @@ set -u -o pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 hz=$(getconf CLK_TCK)
 input_seconds=30 # the timeout of one input
+earlier=${SKEIN_PASSED:-/dev/null} # the targets that have passed, from which tests/run.sh resumes
 
 memcheck() {
     valgrind -q --error-exitcode=99 --fair-sched=yes --vgdb=no --read-inline-info=no \
@@ -110,6 +111,11 @@ fuzz() {
 # run_target TARGET: prints one line, and the end of the log after a failure.
 run_target() {
     local log=$results/$1.log start=$SECONDS status=0
+    if [ "$mode" != coverage ] && grep -qsxF "$1" "$earlier"; then
+        echo "$1" >>"$results/passed"
+        printf '%-16s passed in an earlier run\n' "$1"
+        return
+    fi
     : >"$log"
     case $mode in
     memcheck) memcheck "$1" ;;
@@ -123,6 +129,7 @@ run_target() {
     *) printf '%s\n' "fuzz_$1 FAILED with status $status; the whole log: $log" "$(tail -60 "$log")" ;;
     esac
     [ $status != 0 ] && [ $status != 77 ] || echo "$1" >>"$results/passed"
+    [ $status != 0 ] || echo "$1" >>"$earlier"
 }
 
 if [ $# -lt 2 ] || [[ ! $1 =~ ^(memcheck|fuzz|coverage)$ ]] ||

@@ -123,7 +123,7 @@ def cluster(make_cluster):
     return make_cluster(3).start()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def _shared_cluster(tmp_path_factory):
     cluster = Cluster(tmp_path_factory.mktemp("shared"), 3).start()
     until(lambda: all(node.api.call("GET", "/v1/tickets").json()["items"] for node in cluster),
@@ -134,7 +134,7 @@ def _shared_cluster(tmp_path_factory):
 
 @pytest.fixture
 def shared(_shared_cluster):
-    """Three nodes that many tests use: none stops them, each uses names of its own."""
+    """Three nodes that the tests of one file share: none stops them, each uses names of its own."""
     for node in _shared_cluster:
         assert node.is_running(), f"{node.name} has ended\n{node.log_tail()}"
     # The test before may have kept a node so busy that it is suspected, and what it wrote last may be

@@ -6,6 +6,7 @@ test_rules.py shows each one a tree that it must refuse.
 """
 
 import collections
+import functools
 import os
 import re
 import shutil
@@ -181,6 +182,7 @@ def c_files(tree):
 _TOKEN = re.compile(r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.S)
 
 
+@functools.cache
 def code_only(source):
     """Comments, strings and characters blanked, line numbers kept. Include lines keep their names."""
     def blank(match):
@@ -420,9 +422,9 @@ def rule_ascii(tree):
     """Plain ASCII, Unix lines, a newline at the end."""
     bad = []
     for path in sorted(filter(_is_text, tree)):
-        for number, line in enumerate(tree[path].split(b"\n"), 1):
-            if any(byte > 126 or (byte < 32 and byte != 9) for byte in line):
-                bad.append(f"{path}:{number}: a byte that is not printable ASCII")
+        for match in re.finditer(rb"[^\t\n -~].*", tree[path]):
+            number = tree[path].count(b"\n", 0, match.start()) + 1
+            bad.append(f"{path}:{number}: a byte that is not printable ASCII")
         if tree[path] and not tree[path].endswith(b"\n"):
             bad.append(f"{path}: no newline at the end")
     return bad

@@ -61,7 +61,6 @@ def test_missing_packages_are_installed_through_sudo_into_a_redirected_log(clone
     assert "as root: apt-get install --no-install-recommends nginx" in shell(clone, need).stderr
 
 
-@pytest.mark.long
 def test_demo_runs_without_root(clone):
     for program in (SKEIND, SKEINCTL):
         shutil.copy(program, clone / "stubs")

@@ -11,11 +11,6 @@ from support.client import get
 from support.cluster import TOP
 from support.wait import until
 
-pytestmark = [
-    pytest.mark.timing,
-    pytest.mark.xdist_group("deploy"),  # one after the other: the ports are always the same
-]
-
 
 @pytest.fixture(autouse=True)
 def one_user(monkeypatch):

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+#
+# Installs the packages and other programs that the tests of a mode need.
+#
+# usage: tests/runner/install.sh quick|merge|ci|long
+set -u -o pipefail
+cd "$(dirname "$0")/../.." || exit 1
+# shellcheck source=deploy/packages.sh
+. deploy/packages.sh
+mode=$1
+export PACKAGES_LOG=build/test-logs/packages.log
+
+# conda FOLDER FIRST ARGUMENT...: installs into build/FOLDER, unless the package FIRST is there.
+# Without micromamba, the tests that need it skip and say what to install.
+conda() {
+    if ! compgen -G "build/$1/conda-meta/${2%=*}-*" >/dev/null && command -v micromamba >/dev/null; then
+        micromamba create -q -y -p "$PWD/build/$1" -c conda-forge "${@:2}"
+    fi
+}
+
+# node_modules FOLDER FIRST ARGUMENT...: the same for npm.
+node_modules() {
+    [ -d "build/$1/node_modules/${2%@*}" ] ||
+        npm install --prefix "build/$1" --no-audit --no-fund --ignore-scripts --save-exact "${@:2}"
+}
+
+names=("${packages_build[@]}" "${packages_test[@]}")
+[ "$mode" = quick ] || names+=("${packages_gate[@]}")
+[ "$mode" != long ] || names+=("${packages_long[@]}")
+packages_need "${names[@]}" || exit
+
+node_modules oidc-provider oidc-provider@8.8.1 || exit # version 9 needs a newer Node.js than Debian 12 has
+node_modules http-cache-tests http-cache-tests@0.4.5 || exit
+conda otlp opentelemetry-proto=1.45.1 --no-deps || exit
+if package_installed python3-aioquic || apt-cache policy python3-aioquic 2>/dev/null | grep 'Candidate: [0-9]'; then
+    packages_need python3-aioquic || exit
+else
+    conda aioquic aioquic=1.3.0 pylsqpack=0.3.24 --no-deps || exit # Debian 12 has no package
+fi
+[ "$mode" != quick ] || exit 0
+
+[ -n "${SKEIN_KUBE_BIN:-}" ] || conda kubernetes kubernetes-server kubernetes-client kubernetes-helm etcd || exit
+[ "$mode" != merge ] || exit 0
+
+# Later versions of swagger-typescript-api fail on Node.js 18. --before keeps its dependencies from changing.
+node_modules openapi-clients typescript@5.8.3 openapi-typescript@7.13.0 openapi-fetch@0.17.0 \
+    swagger-typescript-api@13.0.28 --before 2026-03-01 || exit
+[ "$mode" != long ] || conda recipes oauth2-proxy
