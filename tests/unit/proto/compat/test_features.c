@@ -3,11 +3,18 @@
  */
 #include "tests/unit/proto/objects.h"
 
+#include "node/base/hash.h"
 #include "proto/compat/features.h"
 #include "proto/compat/offered.h"
-#include "tests/unit/proto/released_fields.h"
 
 #include <stdio.h>
+
+/* The number of paths of fields and enum values that the latest release accepts, and the sum of
+ * their hashes. These four values change only after a release. */
+#define RELEASED_VERSION         "0.4.0"
+#define RELEASED_FIELDS_STALE_AT "0.6.0"
+#define RELEASED_FIELDS          2358
+#define RELEASED_FIELDS_HASH     0x7a36fb65U
 
 static const struct member_version previous = {"old", RELEASED_VERSION};
 
@@ -15,6 +22,7 @@ struct walk {
     const struct kind *kind;
     struct object_message object; /* only the field that is being visited is set */
     size_t released;
+    uint32_t released_hash;
     size_t wrong;
 };
 
@@ -45,15 +53,10 @@ static void check_leaf(struct walk *walk, const char *path)
     faults_init(&faults);
     object_check_offered(walk->kind, &walk->object.base, &faults);
     if (!faults_any(&faults)) {
-        bool released = false;
-        for (size_t i = 0; i < ARRAY_LEN(released_fields); i++) {
-            released = released || strcmp(released_fields[i], path) == 0;
-        }
         object_check_features(walk->kind, &walk->object.base, NULL, &previous, &faults);
-        walk->released += released;
-        if (released == faults_any(&faults)) {
-            print_error("%s has the wrong since= in proto/objects.proto\n", path);
-            walk->wrong++;
+        if (!faults_any(&faults)) {
+            walk->released++;
+            walk->released_hash += (uint32_t)hash_sip64(0, 0, path, strlen(path));
         }
     } else if (!is_inapplicable(path)) {
         print_error("%s is in objects.proto, but not supported\n", path);
@@ -124,7 +127,11 @@ static void every_addition_to_the_schema_has_a_row(void **state)
         }
     }
     assert_int_equal(walk.wrong, 0);
-    assert_int_equal(walk.released, ARRAY_LEN(released_fields));
+    if (walk.released != RELEASED_FIELDS || walk.released_hash != RELEASED_FIELDS_HASH) {
+        fail_msg("a new field of objects.proto lacks since=, or a released field has changed "
+                 "(%zu paths, hash %#x)",
+                 walk.released, walk.released_hash);
+    }
     assert_true(version_is_older(SKEIN_VERSION, RELEASED_FIELDS_STALE_AT));
 }
 
