@@ -16,4 +16,10 @@
 
 #include <cmocka.h>
 
+/* The full size with tests/run.sh --ci and --long, as in size.py. */
+static inline size_t small_or_full(size_t small, size_t full)
+{
+    return getenv("SKEIN_SCALE") != NULL ? full : small;
+}
+
 #endif

@@ -110,7 +110,7 @@ static void test_names(void **state)
 static void test_values(void **state)
 {
     (void)state;
-    for (size_t len = 0; len <= 50; len++) {
+    for (size_t len = 0; len <= 50; len += small_or_full(7, 1)) {
         char raw[128];
         int raw_len =
             snprintf(raw, sizeof(raw), "GET / HTTP/1.1\r\nHost: a\r\nCookie: %.*s\r\n\r\n",

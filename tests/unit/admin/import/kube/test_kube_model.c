@@ -177,7 +177,7 @@ static void any_history_equals_a_fresh_start(UNUSED void **state)
 {
     struct rig rig = rig_new();
     size_t compared = 0;
-    for (uint64_t step = 1; step <= 500; step++) {
+    for (uint64_t step = 1; step <= small_or_full(150, 500); step++) {
         uint64_t draw = hash_mix64(step);
         change(&rig, samples[draw % ARRAY_LEN(samples)], draw >> 62 != 0);
         struct rig fresh = rig_new();
@@ -192,7 +192,7 @@ static void any_history_equals_a_fresh_start(UNUSED void **state)
         compared += json_object_size(fresh.groups);
         rig_free(&fresh);
     }
-    assert_true(compared > 1000);
+    assert_true(compared > small_or_full(200, 1000));
     for (size_t i = 0; i < ARRAY_LEN(samples); i++) {
         change(&rig, samples[i], false);
     }

@@ -321,7 +321,7 @@ static void run_seed(uint64_t seed, bool with_singles)
 static void test_a_node_always_serves_the_newest_list_that_has_reached_it(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= small_or_full(SEEDS / 6, SEEDS); seed++) {
         run_seed(seed, false);
     }
 }
@@ -329,7 +329,7 @@ static void test_a_node_always_serves_the_newest_list_that_has_reached_it(void *
 static void test_lists_and_single_writes_converge(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= small_or_full(SEEDS / 6, SEEDS); seed++) {
         run_seed(seed, true);
     }
 }

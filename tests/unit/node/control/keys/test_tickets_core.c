@@ -472,7 +472,7 @@ static void run_cluster(uint64_t seed)
 static void test_clusters(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 12; seed++) {
+    for (uint64_t seed = 1; seed <= small_or_full(4, 12); seed++) {
         run_cluster(seed);
     }
 }

@@ -260,7 +260,7 @@ static void run_history(uint64_t seed, size_t count, int events)
 static void test_random_histories(void **state UNUSED)
 {
     const char *text = getenv("SKEIN_LEASE_SEEDS");
-    uint64_t seeds = text != NULL ? strtoull(text, NULL, 10) : 15;
+    uint64_t seeds = text != NULL ? strtoull(text, NULL, 10) : small_or_full(9, 15);
     for (uint64_t seed = 1; seed <= seeds; seed++) {
         run_history(seed, 2 + seed % 9, 120);
     }
