@@ -52,15 +52,21 @@ pytest() {
 
 # parallel PYTEST ARGUMENT...: tests also wait, so more of them run concurrently than there are processors.
 # The tests of one file go to one process, so that they share its nodes.
-parallel() { pytest -n $((jobs + 4)) --dist loadfile "$@"; }
+parallel() {
+    if [ ! -e build/pycache/filled ]; then # otherwise each process would compile all test files
+        pytest --collect-only tests/process >/dev/null && touch build/pycache/filled
+    fi
+    pytest -n $((jobs + 4)) --dist loadfile "$@"
+}
 
-# marked PATTERN [FOLDER]: the files that use such a marker. Collecting all others would take seconds.
-marked() { grep -rlE --include='test_*.py' "mark\.($1)\b" "${2:-tests/process}" | sort; }
+# marked PATTERN [FOLDER]: the files that use such a marker, or import the tests of other files.
+# Collecting all others would take seconds.
+marked() { grep -rlE --include='test_*.py' "mark\.($1)\b|import_module" "${2:-tests/process}" | sort; }
 
 # soak SECONDS: five nodes under traffic and faults. SKEIN_SOAK_SECONDS replaces the length.
 soak() {
     local seconds=${SKEIN_SOAK_SECONDS:-$1}
-    SKEIN_SOAK_SECONDS=$seconds SKEIN_TEST_TIMEOUT=$((seconds + 1800)) pytest -m soak "$(marked soak)"
+    SKEIN_SOAK_SECONDS=$seconds SKEIN_TEST_TIMEOUT=$((seconds + 1800)) pytest -m soak tests/process/combinations
 }
 
 # simulate FIRST COUNT [ARGUMENT...]: that many seeds, one process per CPU.
