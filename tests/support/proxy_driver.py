@@ -13,6 +13,8 @@ from support.threads import wait_idle
 from support.wait import SLOW, until
 
 DRIVER = os.path.join(BIN, "proxy_driver")
+# No stall of a busy machine reaches these timeouts. A test shortens the one that it examines.
+LONG_TIMEOUTS = dict.fromkeys(("connect_ms", "client_ms", "server_ms", "client_header_ms"), 300_000)
 
 
 class Refused(Exception):
@@ -30,7 +32,7 @@ class Driver:
         )
         self._lock = threading.Lock()
         self.backends = {}
-        for name, value in settings.items():
+        for name, value in (LONG_TIMEOUTS | settings).items():
             self.cmd(f"set {name} {value}")
         for address in listen:
             self.cmd(f"listen {address}")

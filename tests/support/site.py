@@ -8,6 +8,9 @@ from support.cluster import Cluster
 from support.non_owner import start_sharded
 from support.ports import free_port
 
+# No stall of a busy machine reaches these timeouts. A test shortens the one that it examines.
+LONG_TIMEOUTS = dict.fromkeys(("connect", "client", "server", "clientHeader", "tlsInspect"), "5m")
+
 
 class Site(Cluster, contextlib.ExitStack):
     """Nodes with HTTP and HTTPS listeners. `owner` owns every host, and `front` forwards to it.
@@ -31,8 +34,10 @@ class Site(Cluster, contextlib.ExitStack):
     def start(self):
         """A single node gets no Shard."""
         if len(self.nodes) > 1:
-            return start_sharded(self)
-        self.start_owner()
+            start_sharded(self)
+        else:
+            self.start_owner()
+        self.api.put("settings", "default", {"timeouts": LONG_TIMEOUTS})
         return self
 
     def start_owner(self, env=None):
