@@ -77,6 +77,8 @@ static const struct option_row {
      "Write 500 objects per request. This is automatic for very large manifests."},
     {OPTION_ACK, 0, "--ack", "NODES", AT(ack),
      "Wait until this many nodes have the change: `1`, `2`, `majority` or `all`."},
+    {OPTION_ACK_TIMEOUT, 0, "--ack-timeout", "SPAN", 0,
+     "Wait this long for `--ack`: `10s` by default, and at most `10m`."},
     {OPTION_WAIT, 0, "--wait", NULL, 0, "Same as `--ack all`."},
     {OPTION_OUT, 0, "--out", "FILE", AT(out), "Write to this file instead of standard output."},
     {OPTION_SINCE, 0, "--since", "TOKEN", AT(since),
@@ -259,6 +261,18 @@ static int set_output(struct args *args, const char *value, struct err_info *err
                    value);
 }
 
+enum { ACK_TIMEOUT_MAX_MS = 10 * 60 * 1000 };
+
+static int set_ack_timeout(struct args *args, const char *value, struct err_info *err)
+{
+    if (duration_parse(value, &args->ack_timeout_ms, err) != RC_OK || args->ack_timeout_ms == 0 ||
+        args->ack_timeout_ms > ACK_TIMEOUT_MAX_MS) {
+        return err_set(err, RC_INVALID,
+                       "--ack-timeout: expected a duration from 1ms to 10m, such as 30s");
+    }
+    return RC_OK;
+}
+
 /* One more of an option that may be given several times. */
 static int add_text(const char **texts, size_t max, size_t *count, const struct option_row *row,
                     const char *value, struct err_info *err)
@@ -281,6 +295,9 @@ static int set_option(struct args *args, const struct option_row *row, const cha
     }
     if (row->bit == OPTION_WAIT) {
         args->ack = "all";
+    }
+    if (row->bit == OPTION_ACK_TIMEOUT) {
+        return set_ack_timeout(args, value, err);
     }
     if (row->bit == OPTION_OUTPUT) {
         return set_output(args, value, err);

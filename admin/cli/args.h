@@ -100,6 +100,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_STREAM_MAPS    OPTION_BIT(86)
 #define OPTION_FILES_FROM     OPTION_BIT(45)
 #define OPTION_ALLOW_DIR      OPTION_BIT(46)
+#define OPTION_ACK_TIMEOUT    OPTION_BIT(49)
 #define OPTION_TROUBLED       OPTION_BIT(50)
 #define OPTION_ISOLATED       OPTION_BIT(53)
 #define OPTION_BACKUP         OPTION_BIT(54)
@@ -151,6 +152,7 @@ struct args {
     bool wide; /* OUTPUT_TABLE with all columns that there are */
     const char *namespace_;
     const char *selector;
+    uint64_t ack_timeout_ms; /* 0: not given */
     const char *ack;
     const char *guard;
     const char *out;

@@ -12,6 +12,7 @@
 #include "proto/codec/json_path.h"
 #include "proto/codec/manifest.h"
 #include "proto/codec/near.h"
+#include "proto/codec/scalar.h"
 #include "proto/compat/lockout.h"
 
 #include <stdarg.h>
@@ -22,7 +23,7 @@
 enum { VERBS_MAX = 8, JOIN_PEERS_MAX = 64 };
 enum { PATH_BYTES_MAX = 16 * 1024 }; /* more than a node accepts, so it refuses a truncated path */
 
-#define OPTIONS_ACK    (OPTION_ACK | OPTION_WAIT)
+#define OPTIONS_ACK    (OPTION_ACK | OPTION_ACK_TIMEOUT | OPTION_WAIT)
 #define OPTIONS_WRITE  (OPTION_DRY_RUN | OPTIONS_ACK | OPTION_OUTPUT | OPTION_STRICT | OPTION_YES)
 #define OPTIONS_GUARD  (OPTION_GUARD | OPTION_DETACH | OPTION_REFUSALS)
 #define OPTIONS_FILES  (OPTION_FILE | OPTION_IN_PARTS | OPTION_RECURSIVE | OPTION_CHECK_VERSIONS)
@@ -318,6 +319,9 @@ static int run_command(struct cli *cli, const struct command *command)
     if (cli->args.output == OUTPUT_NAME && command->run != cmd_get) {
         return cli_fail(cli, CLI_USAGE, "--output: only get supports name");
     }
+    if (cli->args.ack_timeout_ms != 0 && cli->args.ack == NULL) {
+        return cli_fail(cli, CLI_USAGE, "--ack-timeout needs --ack or --wait");
+    }
     if (words > 0 && !check_verb(cli, command)) {
         return CLI_USAGE;
     }
@@ -511,7 +515,11 @@ int cli_call(struct cli *cli, const struct request *request, json_t **ret_json, 
     if (client == NULL) {
         return CLI_USAGE;
     }
-    int rc = client_request(client, request, &answer, &err);
+    struct request timed = *request;
+    if (timed.timeout_ms == 0) {
+        timed.timeout_ms = CLIENT_TIMEOUT_MS + (long)cli->args.ack_timeout_ms;
+    }
+    int rc = client_request(client, &timed, &answer, &err);
     if (rc != RC_OK) {
         return cli_print_failure(cli, rc, &err);
     }
@@ -637,6 +645,10 @@ void cli_put_write_query(const struct cli *cli, struct buf *path)
         cli_put_parameter(path, "dryRun", "true"); /* there is nothing to wait for */
     } else {
         cli_put_parameter(path, "wait", cli->args.ack); /* older nodes know only this name */
+        char text[DURATION_TEXT_MAX];
+        if (cli->args.ack_timeout_ms != 0) {
+            cli_put_parameter(path, "ackTimeout", duration_format(cli->args.ack_timeout_ms, text));
+        }
     }
     cli_put_parameter(path, "guard", cli->args.guard);
     cli_put_parameter(path, "allowRefusals",

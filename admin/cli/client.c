@@ -15,7 +15,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { CONNECT_TIMEOUT_MS = 5000, REQUEST_TIMEOUT_MS = 120000 };
+enum { CONNECT_TIMEOUT_MS = 5000 };
 
 struct client {
     CURL *curl;
@@ -362,7 +362,7 @@ int client_stream(struct client *client, const struct request *request,
         (void)curl_easy_setopt(client->curl, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)request->len);
     }
     if (on_bytes == NULL) {
-        long timeout_ms = request->timeout_ms != 0 ? request->timeout_ms : REQUEST_TIMEOUT_MS;
+        long timeout_ms = request->timeout_ms != 0 ? request->timeout_ms : CLIENT_TIMEOUT_MS;
         (void)curl_easy_setopt(client->curl, CURLOPT_TIMEOUT_MS, timeout_ms);
     }
     int rc = perform(client, &reception, err);

@@ -45,6 +45,8 @@ MUST_CHECK int client_read_token(const char *path, char out[CLIENT_TOKEN_MAX],
 /* The server as it was given. */
 const char *client_server(const struct client *client);
 
+enum { CLIENT_TIMEOUT_MS = 120000 };
+
 struct request {
     const char *method;
     const char *path; /* "/v1..."; what comes from users in it was escaped by client_escape */
@@ -52,7 +54,7 @@ struct request {
     const char *body;         /* NULL: none */
     size_t len;               /* of the body */
     const char *accept;       /* NULL: application/json */
-    long timeout_ms;          /* 0: two minutes */
+    long timeout_ms;          /* 0: CLIENT_TIMEOUT_MS */
 };
 
 /* A POST with a JSON body. It borrows both strings. */

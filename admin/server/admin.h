@@ -73,8 +73,8 @@ struct admin_ops {
      * RC_CLOCK, RC_TOO_BIG, RC_INVALID, RC_EXISTS (what is deleted is needed): err says why; done
      * is not called.
      */
-    int (*commit)(void *ctx, const struct admin_change *changes, size_t count, enum admin_ack ack,
-                  admin_done done, void *arg, struct err_info *err);
+    int (*commit)(void *ctx, const struct admin_change *changes, size_t count,
+                  struct admin_wait wait, admin_done done, void *arg, struct err_info *err);
 
     /* Asks the members what they have. done is called later, within about a second. May be NULL. */
     void (*compare)(void *ctx, enum admin_ack ack, admin_compared done, void *arg);
@@ -120,8 +120,8 @@ struct admin_ops {
 
     /* As commit, and starts a guard. With done NULL it only checks, as check_changes does. */
     int (*commit_guarded)(void *ctx, const struct admin_change *changes, size_t count,
-                          struct admin_guard *guard, enum admin_ack ack, admin_done done, void *arg,
-                          struct err_info *err);
+                          struct admin_guard *guard, struct admin_wait wait, admin_done done,
+                          void *arg, struct err_info *err);
 
     /* A new array of guards as the API shows them, newest first. A NULL filter matches all. */
     json_t *(*guards)(void *ctx, const char *namespace_, const char *id);
@@ -172,8 +172,8 @@ struct admin_ops {
      * and all others are deleted. done as for commit. RC_CONFLICT: off, or too many keys; RC_BUSY,
      * RC_AGAIN, RC_CLOCK as commit.
      */
-    int (*rotate_tickets)(void *ctx, bool revoke, enum admin_ack ack, admin_done done, void *arg,
-                          struct err_info *err);
+    int (*rotate_tickets)(void *ctx, bool revoke, struct admin_wait wait, admin_done done,
+                          void *arg, struct err_info *err);
 
     /* Newest first; stop when visit returns false. */
     void (*conflicts)(void *ctx, bool (*visit)(void *arg, const struct admin_conflict *conflict),
@@ -228,13 +228,13 @@ struct admin_ops {
 
     /* Takes over the request and empties it. Appends to `warnings` until done is called, as for
      * commit. RC_FULL: the rate limit is exceeded. */
-    int (*purge)(void *ctx, struct purge_request *request, enum admin_ack ack, json_t *warnings,
+    int (*purge)(void *ctx, struct purge_request *request, struct admin_wait wait, json_t *warnings,
                  admin_done done, void *arg, struct err_info *err);
 
     /* Bans or unbans, and fills `response`. done as for commit. RC_FULL: there are too many bans;
      * RC_NOT_FOUND: an unban has nothing to write. */
-    int (*ban)(void *ctx, const struct ban_request *request, enum admin_ack ack, json_t *response,
-               admin_done done, void *arg, struct err_info *err);
+    int (*ban)(void *ctx, const struct ban_request *request, struct admin_wait wait,
+               json_t *response, admin_done done, void *arg, struct err_info *err);
     /* One page of the bans that follow `after` and cover `client`. Either may be NULL. */
     json_t *(*bans)(void *ctx, const struct cidr *after, const struct cidr *client, size_t limit);
 

@@ -20,6 +20,14 @@ enum admin_ack {
     ADMIN_ACK_RUNNING,  /* every one that runs: a suspect counts until it is declared dead */
 };
 
+enum { ADMIN_ACK_DEFAULT_MS = 10 * 1000, ADMIN_ACK_MAX_MS = 10 * 60 * 1000 };
+
+/* Which nodes a write waits for once it is durable, and for how long. */
+struct admin_wait {
+    enum admin_ack ack;
+    uint32_t timeout_ms;
+};
+
 /*
  * rc: RC_OK durable, and on as many nodes as were asked for; RC_NO_SPACE; RC_IO; RC_CORRUPT;
  * RC_AGAIN: the disk does not answer, it may become durable; RC_TIMEOUT: durable here, but not on

@@ -153,6 +153,9 @@ parameters:
   ack:
     description: Respond when this many nodes have the write on disk.
     schema: {type: string, enum: ["1", "2", majority, all]}
+  ackTimeout:
+    description: Respond with 202 if ack is not reached within this duration, from 1ms to 10m. The default is 10s.
+    schema: {type: string}
   wait:
     description: An alias of ack.
     schema: {type: string, enum: ["1", "2", majority, all]}

@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define WRITE_PARAMS "ack wait dryRun strict pretty"
+#define WRITE_PARAMS "ack wait ackTimeout dryRun strict pretty"
 #define GUARD_PARAMS "guard allowRefusals " WRITE_PARAMS
 #define LIST_PARAMS  "selector search backend sort troubled unadmitted limit continue pretty"
 
@@ -87,7 +87,7 @@ const struct route routes[] = {
      ACCESS_ADMIN, false},
     {"GET", "/v1/tickets", handle_tickets, "pretty",
      "List TLS session ticket keys, without secrets", ACCESS_VIEWER, false},
-    {"POST", "/v1/tickets/rotate", handle_tickets_rotate, "ack wait pretty",
+    {"POST", "/v1/tickets/rotate", handle_tickets_rotate, "ack wait ackTimeout pretty",
      "Rotate the TLS session ticket key", ACCESS_ADMIN, false},
     {"GET", "/v1/history", handle_history, "kind namespace name byWrite limit pretty",
      "List recent changes, or the revisions of one object", ACCESS_VIEWER, true},
@@ -123,14 +123,14 @@ const struct route routes[] = {
      GUARD_PARAMS, "Stop new traffic to an endpoint until it is undrained", ACCESS_EDITOR, true},
     {"POST", "/v1/namespaces/{namespace}/endpoints/{name}/undrain", handle_endpoint_undrain,
      GUARD_PARAMS, "Return a drained endpoint to service", ACCESS_EDITOR, true},
-    {"POST", "/v1/purge", handle_purge, "namespace ack wait pretty",
+    {"POST", "/v1/purge", handle_purge, "namespace ack wait ackTimeout pretty",
      "Purge cached responses by URL, prefix or tag on all nodes", ACCESS_EDITOR, true},
     {"GET", "/v1/bans", handle_bans, "address limit continue pretty", "List the banned addresses",
      ACCESS_VIEWER, false},
-    {"POST", "/v1/bans", handle_ban, "ack wait pretty", "Ban addresses on all nodes for a time",
-     ACCESS_EDITOR, false},
-    {"POST", "/v1/unban", handle_unban, "ack wait pretty", "Remove the bans of addresses",
-     ACCESS_EDITOR, false},
+    {"POST", "/v1/bans", handle_ban, "ack wait ackTimeout pretty",
+     "Ban addresses on all nodes for a time", ACCESS_EDITOR, false},
+    {"POST", "/v1/unban", handle_unban, "ack wait ackTimeout pretty",
+     "Remove the bans of addresses", ACCESS_EDITOR, false},
     {"POST", "/v1/backup", handle_backup, "",
      "Download this node's database, with secrets encrypted", ACCESS_ADMIN, false},
     {"GET", "/v1/audit", handle_audit, "since limit user allNodes timeout pretty",

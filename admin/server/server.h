@@ -115,6 +115,7 @@ struct call {
     bool http10;
     bool body_unread; /* answered before the body came */
     bool has_large_body;
+    bool has_long_wait;
     struct share *share;
     bool pretty;
     uint64_t started_ns;

@@ -15,12 +15,15 @@ enum {
     LARGE_BODY_BYTES = 64 * 1024,
     LARGE_BODIES_MAX = 3, /* together well below the size of the store's write queue */
     CONNECTIONS_KEPT = 8,
+    LONG_WAITS_MAX = 16,
+    CLUSTER_LONG_WAITS_MAX = 256,
 };
 
 struct share {
     uint64_t tenant;
     size_t refs;
     size_t large_bodies;
+    size_t long_waits;
     size_t count; /* the result of the last count_conns or count_operations */
     uint64_t used_ns;
     struct share *next;
@@ -53,8 +56,24 @@ static void share_unref(struct shares *shares, struct share *share)
     }
 }
 
+static size_t *long_waits_of(const struct call *call)
+{
+    return call->share != NULL ? &call->share->long_waits : &call->admin->shares.long_waits;
+}
+
+bool shares_admit_long_wait(struct call *call)
+{
+    size_t limit = call->share != NULL ? LONG_WAITS_MAX : CLUSTER_LONG_WAITS_MAX;
+    if (!call->has_long_wait && *long_waits_of(call) < limit) {
+        call->has_long_wait = true;
+        ++*long_waits_of(call);
+    }
+    return call->has_long_wait;
+}
+
 void shares_leave_call(struct call *call)
 {
+    *long_waits_of(call) -= call->has_long_wait;
     if (call->share != NULL) {
         call->share->large_bodies -= call->has_large_body;
         share_unref(&call->admin->shares, call->share);

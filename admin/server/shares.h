@@ -22,12 +22,17 @@ struct shares {
     uint64_t spent_ns; /* since the last shares_turn */
     uint64_t clock_ns; /* the time used by the namespace that last ended a wait */
     uint64_t tickets;
+    size_t long_waits; /* of calls without a share */
 };
 
 /* Assigns an authenticated call, and its connection, to the namespace of its user. */
 void shares_join(struct call *call);
 void shares_leave_call(struct call *call);
 void shares_leave_conn(struct conn *conn);
+
+/* Counts a call with a long ?ackTimeout= until it ends, which may be after its client has left.
+ * Returns false if its namespace, or the cluster-wide users together, have too many. */
+bool shares_admit_long_wait(struct call *call);
 
 /* Whether the connection must wait before it processes more input. shares_turn resumes it. */
 bool shares_defer(struct conn *conn);

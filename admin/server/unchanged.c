@@ -30,7 +30,7 @@ static struct member_counts count_members(const struct admin *admin)
 
 bool unchanged_always_repeats(const struct write *write)
 {
-    if (!write->is_deliberate || write->dry_run || write->ack != ADMIN_ACK_1 ||
+    if (!write->is_deliberate || write->dry_run || write->wait.ack != ADMIN_ACK_1 ||
         write->call->admin->view.ops->compare == NULL) {
         return false;
     }
@@ -44,7 +44,7 @@ bool unchanged_needs_comparison(const struct write *write)
         return false;
     }
     size_t unchanged = write->plan.unchanged_count;
-    if (write->ack != ADMIN_ACK_1) {
+    if (write->wait.ack != ADMIN_ACK_1) {
         return unchanged > 0 || write->prunes;
     }
     /* Otherwise each of two concurrent prunes would delete what the other one keeps. */

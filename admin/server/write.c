@@ -12,6 +12,7 @@
 #include "node/tls/crypto.h"
 #include "proto/codec/export_header.h"
 #include "proto/codec/manifest.h"
+#include "proto/codec/scalar.h"
 #include "proto/validate/validate.h"
 
 #include <inttypes.h>
@@ -139,7 +140,7 @@ static bool is_over(struct write *write)
     return true;
 }
 
-int write_ack(const struct query *query, enum admin_ack *ret_ack, struct err_info *err)
+static int read_ack(const struct query *query, enum admin_ack *ret_ack, struct err_info *err)
 {
     static const char *const names[] = {
         [ADMIN_ACK_1] = "1",
@@ -165,6 +166,40 @@ int write_ack(const struct query *query, enum admin_ack *ret_ack, struct err_inf
                                   "ack: \"%.40s\" is unknown; accepted: 1, 2, majority, all", text);
 }
 
+static int read_ack_timeout(const struct query *query, uint32_t *ret_ms, struct err_info *err)
+{
+    const char *text = query_find(query, "ackTimeout");
+    uint64_t ms = ADMIN_ACK_DEFAULT_MS;
+    if (text != NULL && query_find(query, "ack") == NULL && query_find(query, "wait") == NULL) {
+        return err_set(err, RC_INVALID, "ackTimeout: needs the parameter ack");
+    }
+    if (text != NULL &&
+        (duration_parse(text, &ms, err) != RC_OK || ms == 0 || ms > ADMIN_ACK_MAX_MS)) {
+        return err_set(err, RC_INVALID,
+                       "ackTimeout: expected a duration from 1ms to 10m, such as 30s");
+    }
+    *ret_ms = (uint32_t)ms;
+    return RC_OK;
+}
+
+bool write_read_wait(struct call *call, struct admin_wait *ret_wait)
+{
+    struct err_info err = {0};
+    *ret_wait = (struct admin_wait){0};
+    if (read_ack(&call->query, &ret_wait->ack, &err) != RC_OK ||
+        read_ack_timeout(&call->query, &ret_wait->timeout_ms, &err) != RC_OK) {
+        call_answer_problem(call, 400, NULL, NULL, err.text);
+        return false;
+    }
+    if (ret_wait->timeout_ms > ADMIN_ACK_DEFAULT_MS && !shares_admit_long_wait(call)) {
+        call_answer_problem(call, 429, "Retry-After: 1\r\n", NULL,
+                            "too many requests with an ackTimeout above 10s are in progress; "
+                            "try again, or use a shorter timeout");
+        return false;
+    }
+    return true;
+}
+
 int write_check_access(const struct write *write, const struct kind *kind, const char *id,
                        struct err_info *err)
 {
@@ -175,7 +210,7 @@ int write_check_access(const struct write *write, const struct kind *kind, const
 
 bool write_must_win(const struct write *write)
 {
-    return !write->dry_run && (write->ack != ADMIN_ACK_1 || write->repeats);
+    return !write->dry_run && (write->wait.ack != ADMIN_ACK_1 || write->repeats);
 }
 
 int write_check_preconditions(const struct call *call, const struct object *object,
@@ -273,7 +308,7 @@ static json_t *result_json(const struct plan_result *result, bool with_diff)
 /* {"confirmed": ...}: what became of ?ack=. */
 static void put_wait(const struct write *write, json_t *json, const char *unconfirmed)
 {
-    if (write->ack == ADMIN_ACK_1 || write->dry_run) {
+    if (write->wait.ack == ADMIN_ACK_1 || write->dry_run) {
         return;
     }
     json_t *detail = unconfirmed != NULL ? problem_string(unconfirmed) : NULL;
@@ -553,7 +588,7 @@ static void commit(struct write *write)
     int rc = write->guard.duration_ms != 0
                  ? write_commit_guarded(write, on_done)
                  : view->ops->commit(view->ctx, write->plan.changes, write->plan.commit_count,
-                                     write->ack, on_done, write, &write->err);
+                                     write->wait, on_done, write, &write->err);
     unreserve(write);
     if (rc == RC_OK) {
         crash_pending_write = subject;
@@ -768,7 +803,7 @@ static void on_planned(struct write *write, int rc)
     if (rc == RC_OK && unchanged_needs_comparison(write)) {
         write->is_compared = true;
         unreserve(write); /* the node may have to catch up */
-        view->ops->compare(view->ctx, write->ack, on_compared, write);
+        view->ops->compare(view->ctx, write->wait.ack, on_compared, write);
         return;
     }
     for (size_t i = 0; i < write->plan.change_count; i++) {
@@ -1003,7 +1038,8 @@ static void write_try(struct write *write)
 void write_start(struct write *write)
 {
     struct call *call = write->call;
-    if (guard_refuses_revoked(call)) { /* while the body arrived */
+    /* The token may have been revoked while the body arrived. */
+    if (guard_refuses_revoked(call) || !write_read_wait(call, &write->wait)) {
         write_free(write);
         return;
     }
@@ -1011,9 +1047,6 @@ void write_start(struct write *write)
     write->dry_run |= write->is_diff;
     rc = rc != RC_OK ? rc : query_bool(&call->query, "strict", &write->strict, &write->err);
     rc = rc != RC_OK ? rc : write_read_guard(write);
-    if (rc == RC_OK) {
-        rc = write_ack(&call->query, &write->ack, &write->err);
-    }
     if (rc != RC_OK) {
         call_answer_problem(call, 400, NULL, NULL, write->err.text);
         write_free(write);

@@ -59,7 +59,7 @@ struct write {
     struct problem problem;
     struct err_info err;
     struct plan plan;
-    enum admin_ack ack;
+    struct admin_wait wait;
     bool dry_run;
     bool strict;
     bool prunes;
@@ -133,8 +133,9 @@ uint64_t write_pause_ns(const struct write *write);
 /* Its "namespace", when the kind has one, and its "name". */
 void write_put_id(const struct kind *kind, const char *id, json_t *item);
 
-/* From ?ack=, or its older name ?wait=. RC_INVALID: none of the words. */
-MUST_CHECK int write_ack(const struct query *query, enum admin_ack *ret_ack, struct err_info *err);
+/* Reads ?ack=, or its older name ?wait=, and ?ackTimeout=. Returns false after refusing the call.
+ */
+MUST_CHECK bool write_read_wait(struct call *call, struct admin_wait *ret_wait);
 
 /* RC_CONFLICT when If-Match or If-None-Match of the call do not hold for the object (NULL: there is
  * none). */

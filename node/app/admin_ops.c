@@ -260,14 +260,14 @@ static int op_forget(void *ctx, const char *text, struct err_info *err)
 
 /* ---- writing ---- */
 
-static int op_rotate_tickets(void *ctx, bool revoke, enum admin_ack ack, admin_done done, void *arg,
-                             struct err_info *err)
+static int op_rotate_tickets(void *ctx, bool revoke, struct admin_wait wait, admin_done done,
+                             void *arg, struct err_info *err)
 {
     struct node *node = ctx;
     uint64_t token = 0;
     int rc = tickets_rotate(node->control.tickets, revoke, &token, err);
     if (rc == RC_OK) {
-        write_track(&node->control, token, ack, done, arg);
+        write_track_for(&node->control, token, wait, done, arg);
     }
     return rc;
 }
@@ -322,12 +322,12 @@ static int op_settle(void *ctx, bool accept, const json_t *names, admin_done don
 }
 
 static int op_commit(void *ctx, const struct admin_change *changes, size_t count,
-                     enum admin_ack ack, admin_done done, void *arg, struct err_info *err)
+                     struct admin_wait wait, admin_done done, void *arg, struct err_info *err)
 {
     uint64_t token = 0;
     int rc = write_changes(ctx, changes, count, NULL, &token, err);
     if (rc == RC_OK) {
-        write_track(ctx, token, ack, done, arg);
+        write_track_for(ctx, token, wait, done, arg);
     }
     return rc;
 }

@@ -7,9 +7,21 @@ from support import client
 from support.threads import wait_idle
 from support.wait import SLOW, until
 
+ACK_SECONDS = min(round(40 * SLOW), 600)
+
 
 class ApiError(AssertionError):
     """A status that the test did not ask for."""
+
+
+def _accepts(expect, status):
+    return expect is None or status in (expect if isinstance(expect, (tuple, list, set)) else (expect,))
+
+
+def _checked(answer, expect, method, path):
+    if not _accepts(expect, answer.status):
+        raise ApiError(f"{method} {path}: wanted {expect}, got {answer}")
+    return answer
 
 
 class Api:
@@ -27,12 +39,7 @@ class Api:
             body = body.encode()
         if path == "/metrics" and self.pid:
             wait_idle(self.pid)
-        answer = client.request(self.port, method, path, body, headers, timeout)
-        if expect is not None:
-            wanted = expect if isinstance(expect, (tuple, list, set)) else (expect,)
-            if answer.status not in wanted:
-                raise ApiError(f"{method} {path}: wanted {wanted}, got {answer}")
-        return answer
+        return _checked(client.request(self.port, method, path, body, headers, timeout), expect, method, path)
 
     @staticmethod
     def path(kind, name=None, namespace="default"):
@@ -53,10 +60,15 @@ class Api:
         """Writes, and returns when every running node has the result and routes by it.
 
         A test of partitions, killed nodes, failing disks, latency or ordering passes ack=None. It then gets the API's
-        default, which waits for this node alone. An `ack` or `wait` parameter in the path is sent as it is.
+        default, which waits for this node alone. An `ack`, `wait` or `ackTimeout` parameter in the path is sent as it
+        is. Otherwise the node gets ACK_SECONDS to confirm, unless the test accepts the status 202.
         """
         if ack and not re.search(r"[?&](ack|wait)=", path):
             path += f"{'&' if '?' in path else '?'}ack={ack}"
+        if re.search(r"[?&](ack|wait)=", path) and "ackTimeout=" not in path and not _accepts(expect, 202):
+            answer = self.call(method, f"{path}&ackTimeout={ACK_SECONDS}s", body, headers, ACK_SECONDS + 20.0 * SLOW)
+            if answer.status != 400 or "ackTimeout" not in answer.text:  # releases before 0.5 refuse the parameter
+                return _checked(answer, expect, method, path)
         return self.call(method, path, body, headers, timeout=20.0 * SLOW, expect=expect)
 
     def put(self, kind, name, spec, namespace="default", labels=None, headers=None, expect=(200, 201), ack="all"):

@@ -263,7 +263,8 @@ static int drain_endpoints(struct selection *selection, bool drain, uint64_t tim
 static int check_options(struct cli *cli, const char *verb, uint64_t *ret_timeout_ms)
 {
     const struct args *args = &cli->args;
-    option_set accepted = OPTIONS_ALL | OPTION_NAMESPACE | OPTION_OUTPUT | OPTION_ACK | OPTION_WAIT;
+    option_set accepted = OPTIONS_ALL | OPTION_NAMESPACE | OPTION_OUTPUT | OPTION_ACK |
+                          OPTION_ACK_TIMEOUT | OPTION_WAIT;
     if (strcmp(verb, "drain") == 0) {
         accepted |= OPTION_FORCE | OPTION_REASON | OPTION_TIMEOUT;
     } else if (strcmp(verb, "undrain") != 0) {

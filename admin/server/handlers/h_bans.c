@@ -12,7 +12,7 @@ enum { ATTEMPTS_MAX = 200, PAGE_MAX = 1000 };
 struct ban_call {
     struct call *call;
     struct ban_request request;
-    enum admin_ack ack;
+    struct admin_wait wait;
     unsigned attempts;
     json_t *response;
 };
@@ -49,7 +49,7 @@ static void on_written(void *arg, int rc, uint64_t revision, const char *text)
         return;
     }
     (void)json_object_set_new(state->response, "revision", json_integer((json_int_t)revision));
-    if (state->ack != ADMIN_ACK_1) {
+    if (state->wait.ack != ADMIN_ACK_1) {
         (void)json_object_set_new(state->response, "wait",
                                   json_pack("{s:b, s:o*}", "confirmed", rc == RC_OK, "detail",
                                             rc == RC_OK ? NULL : problem_string(text)));
@@ -69,12 +69,12 @@ static void submit(void *arg)
         return;
     }
     struct err_info err = {0};
-    int rc = view->ops->ban(view->ctx, &state->request, state->ack, state->response, on_written,
+    int rc = view->ops->ban(view->ctx, &state->request, state->wait, state->response, on_written,
                             state, &err);
     if (rc == RC_BUSY && ++state->attempts < ATTEMPTS_MAX) {
         view->ops->settled(view->ctx, submit, state);
     } else if (rc == RC_NOT_FOUND) {
-        state->ack = ADMIN_ACK_1; /* there is no write to confirm */
+        state->wait.ack = ADMIN_ACK_1; /* there is no write to confirm */
         on_written(state, RC_OK, view_revision(view), "");
     } else if (rc != RC_OK) {
         call_answer_error(call, rc == RC_FULL ? RC_EXISTS : rc, &err);
@@ -85,10 +85,13 @@ static void submit(void *arg)
 static void begin(struct call *call, bool is_ban)
 {
     struct err_info err = {0};
-    enum admin_ack ack = ADMIN_ACK_1;
+    struct admin_wait wait;
+    if (!write_read_wait(call, &wait)) {
+        return;
+    }
     json_t *body = NULL;
-    int rc = write_ack(&call->query, &ack, &err);
-    if (rc == RC_OK && call->body.len != 0) {
+    int rc = RC_OK;
+    if (call->body.len != 0) {
         rc = json_parse(call->body.data, call->body.len, &body, &err);
     }
     if (rc != RC_OK) {
@@ -96,7 +99,7 @@ static void begin(struct call *call, bool is_ban)
         return;
     }
     struct ban_call *state = mem_new(sizeof(*state));
-    *state = (struct ban_call){.call = call, .ack = ack, .response = json_object()};
+    *state = (struct ban_call){.call = call, .wait = wait, .response = json_object()};
     call_hold(call);
     rc = ban_request_read(body, is_ban, &state->request, &err);
     json_decref(body);

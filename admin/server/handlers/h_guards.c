@@ -33,7 +33,7 @@ int write_commit_guarded(struct write *write, admin_done done)
     json_decref(write->guard.result); /* of an earlier attempt */
     write->guard.result = NULL;
     return view->ops->commit_guarded(view->ctx, write->plan.changes, write->plan.commit_count,
-                                     &write->guard, write->ack, done, write, &write->err);
+                                     &write->guard, write->wait, done, write, &write->err);
 }
 
 void handle_guards(struct call *call)

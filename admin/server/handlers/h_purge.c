@@ -81,14 +81,14 @@ static void on_purged(void *arg, int rc, uint64_t revision, const char *text)
     end_purge(state);
 }
 
-static void submit(struct call *call, struct purge_request *request, enum admin_ack ack)
+static void submit(struct call *call, struct purge_request *request, struct admin_wait wait)
 {
     const struct view *view = &call->admin->view;
     struct err_info err = {0};
     struct purge_call *state = mem_new(sizeof(*state));
     *state = (struct purge_call){
         .call = call,
-        .ack = ack,
+        .ack = wait.ack,
         .response = json_pack("{s:I}", "purges", (json_int_t)request->count),
         .warnings = json_array(),
         .changes = audit_purges(request),
@@ -97,7 +97,7 @@ static void submit(struct call *call, struct purge_request *request, enum admin_
         (void)json_object_set_new(state->response, "namespace", json_string(request->namespace_));
     }
     call_hold(call);
-    int rc = view->ops->purge(view->ctx, request, ack, state->warnings, on_purged, state, &err);
+    int rc = view->ops->purge(view->ctx, request, wait, state->warnings, on_purged, state, &err);
     if (rc == RC_FULL) {
         call_answer_problem(call, 429, "Retry-After: 1\r\n", NULL, err.text);
     } else if (rc != RC_OK) {
@@ -118,10 +118,13 @@ void handle_purge(struct call *call)
         call_answer_error(call, RC_AUTH, &err);
         return;
     }
-    enum admin_ack ack = ADMIN_ACK_1;
+    struct admin_wait wait;
+    if (!write_read_wait(call, &wait)) {
+        return;
+    }
     json_t *body = NULL;
-    int rc = write_ack(&call->query, &ack, &err);
-    if (rc == RC_OK && namespace_ != NULL && !name_is_label(namespace_, strlen(namespace_))) {
+    int rc = RC_OK;
+    if (namespace_ != NULL && !name_is_label(namespace_, strlen(namespace_))) {
         rc = err_set(&err, RC_INVALID, "\"%.80s\" is not a valid namespace", namespace_);
     }
     if (rc == RC_OK && call->body.len != 0) {
@@ -136,7 +139,7 @@ void handle_purge(struct call *call)
     if (rc == RC_OK) {
         (void)snprintf(request.namespace_, sizeof(request.namespace_), "%s",
                        namespace_ != NULL ? namespace_ : "");
-        submit(call, &request, ack);
+        submit(call, &request, wait);
     } else {
         call_answer_error(call, rc, &err);
     }

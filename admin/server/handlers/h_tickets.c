@@ -57,19 +57,19 @@ void handle_tickets_rotate(struct call *call)
     const struct view *view = &call->admin->view;
     struct err_info err = {0};
     json_t *value;
-    enum admin_ack ack = ADMIN_ACK_1;
+    struct admin_wait wait;
+    if (!write_read_wait(call, &wait)) {
+        return;
+    }
     int rc = call_read_option(call, "revoke", JSON_TRUE, "{\"revoke\": true}", &value, &err);
     bool revoke = json_is_true(value);
     json_decref(value);
-    if (rc == RC_OK) {
-        rc = write_ack(&call->query, &ack, &err);
-    }
     if (rc != RC_OK) {
         call_answer_problem(call, 400, NULL, NULL, err.text);
         return;
     }
     call_hold(call);
-    rc = view->ops->rotate_tickets(view->ctx, revoke, ack, on_done, call, &err);
+    rc = view->ops->rotate_tickets(view->ctx, revoke, wait, on_done, call, &err);
     if (rc != RC_OK) { /* else on_done goes on */
         call_refused(call, rc, &err);
     }

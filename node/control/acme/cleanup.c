@@ -35,7 +35,9 @@ static bool delete_certificate(struct acme *acme, const json_t *record)
     if (!acme_certificate_is_used(control->routing, object, host) &&
         (host[0] != '*' ||
          !wildcard_is_used(acme->wildcards, text_at(record, "namespace"), host)) &&
-        control->ops->commit(control, &change, 1, ADMIN_ACK_1, on_written, acme, &err) == RC_OK) {
+        control->ops->commit(control, &change, 1,
+                             (struct admin_wait){ADMIN_ACK_1, ADMIN_ACK_DEFAULT_MS}, on_written,
+                             acme, &err) == RC_OK) {
         log_info("deleting an unused ACME certificate", "certificate=%s", id);
         acme->cleanup_writes++;
     }

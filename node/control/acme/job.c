@@ -435,7 +435,9 @@ static void save_certificate(struct acme_job *job)
                                         .message = &certificate.base,
                                         .is_generated = true};
     struct err_info err = {0};
-    int rc = control->ops->commit(control, &change, 1, ADMIN_ACK_ALL, on_written, job, &err);
+    int rc = control->ops->commit(control, &change, 1,
+                                  (struct admin_wait){ADMIN_ACK_ALL, ADMIN_ACK_DEFAULT_MS},
+                                  on_written, job, &err);
     if (rc == RC_OK || rc == RC_BUSY) {
         await_write(job, rc, finish_order);
     } else {

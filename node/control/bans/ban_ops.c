@@ -205,8 +205,8 @@ static int write_batch(struct control *control, const struct row_batch *batch, u
     return gossip_write(control->core, batch->rows, batch->count, gossip_net_now(), ret_token, err);
 }
 
-int bans_write(void *ctx, const struct ban_request *request, enum admin_ack ack, json_t *response,
-               admin_done done, void *arg, struct err_info *err)
+int bans_write(void *ctx, const struct ban_request *request, struct admin_wait wait,
+               json_t *response, admin_done done, void *arg, struct err_info *err)
 {
     struct control *control = ctx;
     struct bans *bans = control->bans;
@@ -228,7 +228,7 @@ int bans_write(void *ctx, const struct ban_request *request, enum admin_ack ack,
     uint64_t token = 0;
     rc = rc != RC_OK ? rc : write_batch(control, &batch, &token, err);
     if (rc == RC_OK) {
-        write_track(control, token, ack, done, arg);
+        write_track_for(control, token, wait, done, arg);
     }
     for (size_t i = 0; rc == RC_OK && is_ban && i < request->count; i++) {
         bans_mark_slot(bans, slots[i], true);

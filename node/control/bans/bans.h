@@ -13,8 +13,8 @@
 enum { BANS_MAX = 100000, BAN_SLOT_WORDS = (BANS_MAX + 63) / 64, BAN_ID_SIZE = 36 };
 
 /* See admin_ops.ban and admin_ops.bans; ctx is the struct control. */
-int bans_write(void *ctx, const struct ban_request *request, enum admin_ack ack, json_t *response,
-               admin_done done, void *arg, struct err_info *err);
+int bans_write(void *ctx, const struct ban_request *request, struct admin_wait wait,
+               json_t *response, admin_done done, void *arg, struct err_info *err);
 json_t *bans_list(void *ctx, const struct cidr *after, const struct cidr *client, size_t limit);
 
 /* ---- for the files of this folder ---- */

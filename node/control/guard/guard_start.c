@@ -220,7 +220,7 @@ static MUST_CHECK int guards_start(struct guards *guards, const struct admin_cha
 /* ---- Starts, lists and cancels guards for the admin API ---- */
 
 int guard_ops_commit(void *ctx, const struct admin_change *changes, size_t count,
-                     struct admin_guard *guard, enum admin_ack ack, admin_done done, void *arg,
+                     struct admin_guard *guard, struct admin_wait wait, admin_done done, void *arg,
                      struct err_info *err)
 {
     struct control *control = ctx;
@@ -244,7 +244,7 @@ int guard_ops_commit(void *ctx, const struct admin_change *changes, size_t count
         rc = write_changes(control, changes, count, &rows, &token, err);
     }
     if (rc == RC_OK && done != NULL) {
-        write_track(control, token, ack, done, arg);
+        write_track_for(control, token, wait, done, arg);
     }
     row_batch_deinit(&rows);
     return rc;

@@ -18,7 +18,7 @@ struct routing;
 
 /* The operations of struct admin_ops; ctx is the struct control. */
 MUST_CHECK int guard_ops_commit(void *ctx, const struct admin_change *changes, size_t count,
-                                struct admin_guard *guard, enum admin_ack ack, admin_done done,
+                                struct admin_guard *guard, struct admin_wait wait, admin_done done,
                                 void *arg, struct err_info *err);
 json_t *guard_ops_list(void *ctx, const char *namespace_, const char *id);
 MUST_CHECK int guard_ops_cancel(void *ctx, const char *id, const char *user, admin_done done,

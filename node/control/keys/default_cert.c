@@ -102,7 +102,9 @@ static int write_pair(struct default_cert *cert, char *chain, char *key, struct 
                                         .id = CERT_STANDARD,
                                         .message = &certificate.base,
                                         .is_generated = true};
-    int rc = cert->control->ops->commit(cert->control, &change, 1, false, on_written, cert, err);
+    int rc = cert->control->ops->commit(cert->control, &change, 1,
+                                        (struct admin_wait){ADMIN_ACK_1, ADMIN_ACK_DEFAULT_MS},
+                                        on_written, cert, err);
     cert->writing = rc == RC_OK;
     return rc;
 }

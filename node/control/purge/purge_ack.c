@@ -16,7 +16,7 @@
 #include <stdlib.h>
 #include <utlist.h>
 
-enum { WAIT_MS = 10000, ASK_TIMEOUT_MS = 2000, ASK_GAP_MAX_MS = 200 };
+enum { ASK_TIMEOUT_MS = 2000, ASK_GAP_MAX_MS = 200 };
 
 static const char method[] = "purged";
 
@@ -165,13 +165,13 @@ static void check_batch(struct purge_acks *acks, struct purge_ack *batch, bool i
     bool needs_members = false;
     struct purge_waiter *waiter, *next;
     DL_FOREACH_SAFE (batch->waiters, waiter, next) {
-        size_t required = write_track_required(acks->control, waiter->ack);
+        size_t required = write_track_required(acks->control, waiter->wait.ack);
         bool is_confirmed = tally.is_done_here && tally.confirmed >= required;
-        if (!is_confirmed && !is_stopping && waited_ms < WAIT_MS) {
+        if (!is_confirmed && !is_stopping && waited_ms < waiter->wait.timeout_ms) {
             needs_members = needs_members || required > 1;
             continue;
         }
-        if (waiter->ack == ADMIN_ACK_ALL && tally.dead.count != 0) {
+        if (waiter->wait.ack == ADMIN_ACK_ALL && tally.dead.count != 0) {
             (void)json_array_append_new(
                 waiter->warnings,
                 json_sprintf("not purged on members that are down or cut off, until they have "
@@ -181,8 +181,9 @@ static void check_batch(struct purge_acks *acks, struct purge_ack *batch, bool i
         char text[320];
         (void)snprintf(
             text, sizeof(text),
-            "durable on this node; %zu of the %zu required nodes had purged after %u s%s%s",
-            tally.confirmed, required, (unsigned)(waited_ms / 1000),
+            "durable on this node; %zu of the %zu required nodes had purged after %g s%s%s",
+            tally.confirmed, required,
+            (double)MIN(waited_ms, (uint64_t)waiter->wait.timeout_ms) / 1000,
             tally.missing.count != 0 ? ", not yet " : "", tally.missing.text);
         purge_waiter_end(acks->control, &batch->waiters, waiter, is_confirmed ? RC_OK : RC_TIMEOUT,
                          text);

@@ -124,7 +124,7 @@ bool purge_queue_is_done(const struct purge_queue *queue, const char *scope, str
 struct purge_waiter {
     struct purge_waiter *prev, *next;
     struct purge_request request; /* until it is written */
-    enum admin_ack ack;
+    struct admin_wait wait;
     uint64_t deadline_ms;
     json_t *warnings;
     admin_done done;

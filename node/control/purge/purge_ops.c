@@ -142,7 +142,9 @@ static void submit(struct control *control, struct proxy_purge_request *from)
     }
     struct err_info err = {0};
     int rc = request.bytes <= PURGE_REQUEST_BYTES_MAX
-                 ? purges_submit(control, &request, ADMIN_ACK_1, NULL, on_done, from, &err)
+                 ? purges_submit(control, &request,
+                                 (struct admin_wait){ADMIN_ACK_1, ADMIN_ACK_DEFAULT_MS}, NULL,
+                                 on_done, from, &err)
                  : RC_FULL;
     purge_request_deinit(&request);
     if (rc != RC_OK) {
@@ -359,9 +361,10 @@ static void purges_row_lost(void *self, const struct row *lost, const struct row
     struct purge_request request;
     int rc = purge_request_read(body, &request, NULL);
     ASSERT(rc == RC_OK);
-    enqueue(
-        sender, &request,
-        (struct purge_waiter){.ack = ADMIN_ACK_1, .deadline_ms = UINT64_MAX, .done = on_repaired});
+    enqueue(sender, &request,
+            (struct purge_waiter){.wait = {ADMIN_ACK_1, ADMIN_ACK_DEFAULT_MS},
+                                  .deadline_ms = UINT64_MAX,
+                                  .done = on_repaired});
     json_decref(body);
 }
 
@@ -372,8 +375,8 @@ static uint64_t now_units(void)
     return time_mono_ms() * UNITS_PER_MS;
 }
 
-int purges_submit(void *ctx, struct purge_request *request, enum admin_ack ack, json_t *warnings,
-                  admin_done done, void *arg, struct err_info *err)
+int purges_submit(void *ctx, struct purge_request *request, struct admin_wait wait,
+                  json_t *warnings, admin_done done, void *arg, struct err_info *err)
 {
     struct control *control = ctx;
     int rc = gossip_check_writes(control->core, err);
@@ -397,7 +400,7 @@ int purges_submit(void *ctx, struct purge_request *request, enum admin_ack ack, 
         purge_check_routes(control->routing, request, warnings);
     }
     enqueue(sender, request,
-            (struct purge_waiter){.ack = ack,
+            (struct purge_waiter){.wait = wait,
                                   .deadline_ms = time_mono_ms() + QUEUE_WAIT_MS,
                                   .warnings = warnings,
                                   .done = done,

@@ -17,7 +17,7 @@ void purges_retire(struct purges *purges);
 void purges_abort(struct purges *purges);
 
 /* admin_ops.purge. With ADMIN_ACK_1, `warnings` may be NULL. */
-MUST_CHECK int purges_submit(void *ctx, struct purge_request *request, enum admin_ack ack,
+MUST_CHECK int purges_submit(void *ctx, struct purge_request *request, struct admin_wait wait,
                              json_t *warnings, admin_done done, void *arg, struct err_info *err);
 
 /*

@@ -10,6 +10,7 @@
 
 #include "gossip/net/clones.h"
 #include "gossip/net/gossip_net.h"
+#include "node/base/crash_config.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/membership.h"
@@ -26,14 +27,13 @@
 
 enum {
     CONFIRM_TICK_MS = 5,
-    CONFIRM_WAIT_MS = 10000,
     WRITABLE_WAIT_MS = 6000, /* the core asks its peers for up to 3 s after a start */
 };
 
 /* A commit of the admin API on its way. */
 struct node_write {
     uint64_t token; /* gossip_write's */
-    enum admin_ack ack;
+    struct admin_wait wait;
     admin_done done;
     void *arg;
     int rc;
@@ -69,16 +69,22 @@ bool write_track_must_wait(struct control *control)
     return time_mono_ms() - control->writes->unwritable_since_ms < WRITABLE_WAIT_MS;
 }
 
-void write_track(struct control *control, uint64_t token, enum admin_ack ack, admin_done done,
-                 void *arg)
+void write_track_for(struct control *control, uint64_t token, struct admin_wait wait,
+                     admin_done done, void *arg)
 {
     struct node_write *write = mem_new(sizeof(*write));
     write->token = token;
-    write->ack = ack;
+    write->wait = wait;
     write->deadline_ms = time_mono_ms() + STORE_STALL_MS;
     write->done = done;
     write->arg = arg;
     DL_APPEND(control->writes->writing, write);
+}
+
+void write_track(struct control *control, uint64_t token, enum admin_ack ack, admin_done done,
+                 void *arg)
+{
+    write_track_for(control, token, (struct admin_wait){ack, ADMIN_ACK_DEFAULT_MS}, done, arg);
 }
 
 void write_track_settled(void *ctx, void (*callback)(void *arg), void *arg)
@@ -107,8 +113,8 @@ void write_track_ended(void *ctx, uint64_t token, int rc, uint64_t seq)
     write->rc = rc;
     write->seq = seq;
     write->generation = gossip_origin(control->core).generation;
-    if (rc == RC_OK && write->ack != ADMIN_ACK_1) {
-        write->deadline_ms = time_mono_ms() + CONFIRM_WAIT_MS;
+    if (rc == RC_OK && write->wait.ack != ADMIN_ACK_1) {
+        write->deadline_ms = time_mono_ms() + write->wait.timeout_ms;
         DL_APPEND(control->writes->confirming, write);
     } else {
         DL_APPEND(control->writes->finished, write);
@@ -151,7 +157,7 @@ static struct confirmed count_confirmed(const struct control *control,
                                         const struct node_write *write, bool with_names)
 {
     const struct gossip *core = control->core;
-    struct confirmed result = {.wanted = write_track_required(control, write->ack)};
+    struct confirmed result = {.wanted = write_track_required(control, write->wait.ack)};
     bool is_told = write->generation == gossip_origin(core).generation;
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
@@ -164,7 +170,7 @@ static struct confirmed count_confirmed(const struct control *control,
             node_names_add(&result.missing, member->name);
         }
     }
-    bool needs_all = write->ack == ADMIN_ACK_ALL || write->ack == ADMIN_ACK_RUNNING;
+    bool needs_all = write->wait.ack == ADMIN_ACK_ALL || write->wait.ack == ADMIN_ACK_RUNNING;
     if (needs_all && clones_are_suspected(gossip_net_clones(control->net), time_mono_ms())) {
         result.wanted = MAX(result.wanted, result.have + 1);
         if (with_names) {
@@ -211,8 +217,8 @@ static void answer(struct control *control, struct node_write *write)
     if (write->rc == RC_TIMEOUT) {
         struct confirmed confirmed = count_confirmed(control, write, true);
         (void)snprintf(text, sizeof(text),
-                       "durable on this node; %zu of the %zu required nodes had it after %d s%s%s",
-                       confirmed.have, confirmed.wanted, CONFIRM_WAIT_MS / 1000,
+                       "durable on this node; %zu of the %zu required nodes had it after %g s%s%s",
+                       confirmed.have, confirmed.wanted, write->wait.timeout_ms / 1000.0,
                        confirmed.missing.count != 0 ? ", not yet " : "", confirmed.missing.text);
     } else if (write->rc == RC_AGAIN) {
         (void)snprintf(text, sizeof(text),
@@ -247,6 +253,10 @@ static void deliver(void *self UNUSED, struct control *control)
     }
     check_writing(control);
     check_confirming(control);
+    if (control->writes->writing == NULL && control->writes->confirming != NULL) {
+        crash_pending_write =
+            0; /* the write is compiled, so a crash during its wait is unrelated */
+    }
     bool ended = control->writes->finished != NULL || control->writes->writing == NULL;
     bool later = control->writes->settled != NULL &&
                  (write_track_must_wait(control) || reservation_blocks(control));

@@ -20,6 +20,10 @@ MUST_CHECK int write_changes(struct control *control, const struct admin_change 
 bool write_stage(void *ctx, const struct admin_staging *request);
 
 /* Calls `done` when a write that gossip_write has accepted ends. */
+void write_track_for(struct control *control, uint64_t token, struct admin_wait wait,
+                     admin_done done, void *arg);
+
+/* The same with the default timeout. */
 void write_track(struct control *control, uint64_t token, enum admin_ack ack, admin_done done,
                  void *arg);
 

@@ -221,19 +221,6 @@ def test_ack_counts_the_nodes_that_have_it(shared, space):
     assert result.returncode == 1 and "accepted: 1, 2, majority, all" in result.stderr
 
 
-@pytest.mark.timing
-def test_a_write_stands_when_too_few_nodes_have_it(make_cluster):
-    """There is no second node: the answer takes the 10 s that others are given."""
-    api = make_cluster(1).start()[0].api
-    answer = api.call("PUT", "/v1/namespaces/lonely?ack=2", {})
-    assert answer.status == 202
-    assert answer.json()["wait"] == {
-        "confirmed": False,
-        "detail": "durable on this node; 1 of the 2 required nodes had it after 10 s",
-    }
-    api.call("GET", "/v1/namespaces/lonely", expect=200)
-
-
 class Watch:
     """A GET of /v1/watch, line by line."""
 

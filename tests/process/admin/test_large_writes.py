@@ -91,12 +91,7 @@ def test_it_is_served_whole_and_ends_under_a_stream_of_writes(pair):
     version = next(VERSIONS)
     objects = [open_route("a", "whole.test"), *sites(version), protected_route("z", "whole.test")]
     with never_open(pair, lambda: [("whole.test", "/admin")], pause=0.002), small_writes(pair):
-        response = post(pair[0], "?ack=all", *objects)
-        if response.status == 202 and SLOW > 3:  # under a sanitizer, the peer can need more than the fixed 10 s
-            until(lambda: stored(pair[1], version) and pair[1].get("h0.test", f"/v{version}").status == 200,
-                  "the peer serves the write", 60)
-        else:
-            assert response.status == 200, response.text[-300:]
+        pair[0].api.apply(documents(*objects))
         for node in pair:
             assert [node.get(f"h{i}.test", f"/v{version}").status for i in (0, COUNT - 1)] == [200, 200]
             assert node.get("whole.test", "/admin").status == 403
@@ -159,7 +154,7 @@ def test_a_client_that_disconnects_leaves_all_or_nothing(pair):
         pass
     node.api.apply(documents(backend("after-disconnect", "192.0.2.1:80")))
     assert stored(node, version) == stored(pair[1], version) in (0, COUNT)
-    assert post(node, "?ack=all", *sites(version)).status == 200
+    node.api.apply(documents(*sites(version)))
     assert stored(pair[1], version) == COUNT
 
 

@@ -75,7 +75,7 @@ def cut_off(cluster: Any, nodes: Any) -> None:
 
 @pytest.mark.parametrize("old, new, routes, release", [
     (1, 2, 0, ""),
-    pytest.param(3, 5, 20000, "", marks=[pytest.mark.long, pytest.mark.alone]),  # acknowledgments take at most 10 s
+    pytest.param(3, 5, 20000, "", marks=pytest.mark.long),
     pytest.param(3, 5, 2000, releases.SECOND, marks=pytest.mark.long),
 ])
 def test_empty_nodes_wait_for_the_old_members(make_cluster: Any, site: str, tmp_path: pathlib.Path,

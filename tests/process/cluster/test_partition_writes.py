@@ -113,22 +113,23 @@ def test_acknowledged_reverts_on_a_cut_off_node_win(make_private_cluster, size):
     main.api.call("POST", "/v1/tokens", {"metadata": {"name": "leaked"}, "spec": {"role": "Viewer"}}, expect=201)
 
     # The node does not know yet that it is cut off.
-    ack = "?ack=majority"
+    ack = "?ack=majority&ackTimeout=100ms"
     call = lone.api.call
     responses = concurrently({
         "put": lambda: call("PUT", lone.api.path("routes", "put") + ack, web("put")),
         "patch": lambda: call("PATCH", lone.api.path("routes", "patch") + ack, {"spec": {"host": "patch.test"}}),
         "apply": lambda: call("POST", "/v1/apply" + ack, documents(web("apply"), backend("web", A, B))),
-        "partly": lambda: call("POST", "/v1/apply?ack=2", documents(web("partly"), web("new"))),
-        "wait": lambda: call("POST", "/v1/apply?wait=all", documents(web("wait"))),
+        "partly": lambda: call("POST", "/v1/apply?ack=2&ackTimeout=100ms", documents(web("partly"), web("new"))),
+        "wait": lambda: call("POST", "/v1/apply?wait=all&ackTimeout=100ms", documents(web("wait"))),
         "prune": lambda: call("POST", f"/v1/apply{ack}&prune=true&selector=app%3Dshop", [labeled(web("pruned"))]),
         "rollback": lambda: call("POST", f"/v1/rollback{ack}&kind=routes&name=rollback&to=1"),
         "delete": lambda: call("DELETE", lone.api.path("routes", "deleted") + ack),
         "delete backend": lambda: call("DELETE", lone.api.path("backends", "deleted") + ack),
         "by file": lambda: call("POST", f"/v1/apply{ack}&delete=true", documents(web("by-file"))),
         "revoke": lambda: call("DELETE", "/v1/tokens/leaked" + ack),
-        "cli": lambda: lone.ctl("apply", "-f", "-", "--ack", "majority", stdin=documents(web("cli"))),
-        "undrain": lambda: lone.ctl("undrain", main.name, "--wait"),
+        "cli": lambda: lone.ctl("apply", "-f", "-", "--ack", "majority", "--ack-timeout", "100ms",
+                                stdin=documents(web("cli"))),
+        "undrain": lambda: lone.ctl("undrain", main.name, "--wait", "--ack-timeout", "100ms"),
     })
     assert responses["cli"].stdout == "Route default/cli unchanged\n"
     for result in (responses.pop("cli"), responses.pop("undrain")):
@@ -167,7 +168,7 @@ def test_a_node_that_has_declared_the_others_dead(make_private_cluster, size):
     lone.api.call("POST", "/v1/rollback?kind=routes&name=rollback&to=1", expect=200)
     lone.api.call("DELETE", "/v1/tokens/leaked", expect=404)
     for action in ("created", "unchanged"):  # a retry is no more confirmed than the first attempt
-        response = lone.api.apply(documents(web("retried")), "?ack=all", 202).json()
+        response = lone.api.apply(documents(web("retried")), "?ack=all&ackTimeout=100ms", 202).json()
         assert response["items"][0]["action"] == action and response["wait"]["confirmed"] is False
     assert main.api.apply(documents(web("minority")), "?ack=all").json()["wait"] == {"confirmed": True}
     main.api.call("DELETE", main.api.path("routes", "retried") + "?ack=majority", expect=404)

@@ -58,7 +58,6 @@ def test_new_endpoints_are_not_reached_through_the_previous_rules(nodes, make_or
         until(lambda: all(node.get("app.test").status == 403 for node in nodes), "the route is protected", 40)
 
 
-@pytest.mark.alone  # a write is acknowledged only within 10 s, however slow the build and busy the machine
 def test_a_write_that_compiles_in_slices_is_served_when_it_is_acknowledged(make_cluster, make_origin):
     pair = make_cluster(2, workers=1).start()
     routes = [route(f"r{i}", f"h{i}.test", "web", aliases=[f"a{j}.h{i}.test" for j in range(30)]) for i in range(200)]

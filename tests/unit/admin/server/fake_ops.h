@@ -45,7 +45,8 @@ struct fake {
     const char *text;  /* with it */
     unsigned busy_for; /* so many commits answer RC_BUSY first */
     bool not_ready;
-    unsigned commits;   /* accepted */
+    unsigned commits; /* accepted */
+    uint32_t ack_timeout_ms;
     enum admin_ack ack; /* of the last commit */
     unsigned waiting;   /* deletions */
     unsigned rotated;   /* ticket keys */
@@ -178,7 +179,8 @@ static inline void fake_wake(struct fake *fake)
 }
 
 static inline int fake_commit(void *ctx, const struct admin_change *changes, size_t count,
-                              enum admin_ack ack, admin_done done, void *arg, struct err_info *err)
+                              struct admin_wait wait, admin_done done, void *arg,
+                              struct err_info *err)
 {
     struct fake *fake = ctx;
     if (fake->busy_for > 0) {
@@ -209,7 +211,8 @@ static inline int fake_commit(void *ctx, const struct admin_change *changes, siz
         }
     }
     fake->commits++;
-    fake->ack = ack;
+    fake->ack = wait.ack;
+    fake->ack_timeout_ms = wait.timeout_ms;
     fake_wake(fake);
     return RC_OK;
 }
@@ -342,8 +345,8 @@ static inline int fake_conflict_lost(void *ctx, const char *id, struct admin_los
     return RC_OK;
 }
 
-static inline int fake_rotate_tickets(void *ctx, bool revoke, enum admin_ack ack, admin_done done,
-                                      void *arg, struct err_info *err)
+static inline int fake_rotate_tickets(void *ctx, bool revoke, struct admin_wait wait,
+                                      admin_done done, void *arg, struct err_info *err)
 {
     struct fake *fake = ctx;
     if (fake->commit_rc != RC_OK) {
@@ -354,7 +357,8 @@ static inline int fake_rotate_tickets(void *ctx, bool revoke, enum admin_ack ack
         .changes = mem_array(1, sizeof(*commit->changes)), .done = done, .arg = arg};
     fake->rotated++;
     fake->revoked = revoke;
-    fake->ack = ack;
+    fake->ack = wait.ack;
+    fake->ack_timeout_ms = wait.timeout_ms;
     fake_wake(fake);
     return RC_OK;
 }
@@ -370,7 +374,8 @@ static inline int fake_rotate_key(void *ctx, uint64_t keep_ms, admin_done done, 
                                   struct err_info *err)
 {
     ((struct fake *)ctx)->keep_ms = keep_ms;
-    return fake_rotate_tickets(ctx, false, ADMIN_ACK_ALL, done, arg, err);
+    return fake_rotate_tickets(ctx, false, (struct admin_wait){.ack = ADMIN_ACK_ALL}, done, arg,
+                               err);
 }
 
 static inline json_t *fake_quarantine(void *ctx)
@@ -386,7 +391,7 @@ static inline int fake_settle(void *ctx, bool accept, const json_t *names, admin
     if (name != NULL && strcmp(name, "Route/shop/old") != 0) {
         return err_set(err, RC_NOT_FOUND, "\"%s\" is not in quarantine", name);
     }
-    return fake_rotate_tickets(ctx, accept, ADMIN_ACK_1, done, arg,
+    return fake_rotate_tickets(ctx, accept, (struct admin_wait){.ack = ADMIN_ACK_1}, done, arg,
                                err); /* a write like any other */
 }
 

@@ -266,7 +266,9 @@ static void test_ack(void **state)
     (void)state;
     expect("PUT " PATH_A "?wait=all", "", ROUTE_A, 201, "\"confirmed\":true");
     assert_int_equal(fake.ack, ADMIN_ACK_ALL);
-    expect("DELETE " PATH_A "?ack=majority", "", "", 200, "\"confirmed\":true");
+    assert_int_equal(fake.ack_timeout_ms, 10000);
+    expect("DELETE " PATH_A "?ack=majority&ackTimeout=10m", "", "", 200, "\"confirmed\":true");
+    assert_int_equal(fake.ack_timeout_ms, 600000);
     assert_int_equal(fake.ack, ADMIN_ACK_MAJORITY);
     expect("PUT " PATH_A "?ack=1", "", ROUTE_A, 201, "");
     assert_int_equal(fake.ack, ADMIN_ACK_1);
