@@ -10,6 +10,7 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/pem.h"
+#include "node/base/work_count.h"
 #include "proto/address_list.h"
 #include "proto/codec/utf8.h"
 #include "proto/compat/lockout.h"
@@ -376,6 +377,7 @@ bool messages_differ(const void *a, const void *b)
     }
     size_t len = protobuf_c_message_get_packed_size(a);
     size_t size = len + protobuf_c_message_get_packed_size(b) + 1;
+    work_count(100 + 2 * size);
     uint8_t *bytes = mem_new(size);
     bool differ = protobuf_c_message_pack(a, bytes) != protobuf_c_message_pack(b, bytes + len) ||
                   memcmp(bytes, bytes + len, len) != 0;

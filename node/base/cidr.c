@@ -9,6 +9,7 @@
 #include "node/base/hash.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
+#include "node/base/work_count.h"
 
 #include <arpa/inet.h>
 #include <stdatomic.h>
@@ -536,6 +537,7 @@ bool cidr_query_has_match(const struct cidr_query *query, size_t steps_max)
         struct search search = {.query = query, .family = family};
         while (!search.is_exhausted) {
             struct wide from = search.at;
+            work_count(60);
             for (size_t i = 0; i < CIDR_QUERY_SETS; i++) {
                 if (query->in[i] != NULL) {
                     search_enter(&search, query->in[i]);

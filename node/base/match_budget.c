@@ -1,11 +1,13 @@
 /*
  * The budget counts CPU time, so that a busy machine fails no request. That clock costs a system
  * call, so it is read only after CHECK_NS have passed on the monotonic clock.
+ * While work_count.h counts, its limit replaces the clocks and the shares.
  */
 #include "node/base/match_budget.h"
 
 #include "node/base/tenant.h"
 #include "node/base/timesrc.h"
+#include "node/base/work_count.h"
 
 #include <stdatomic.h>
 #include <time.h>
@@ -96,6 +98,10 @@ void match_budget_begin(const char *route, uint16_t spent_us)
 
 uint16_t match_budget_end(void)
 {
+    if (work_left != NULL) {
+        meter.route = NULL;
+        return 0;
+    }
     charge(time_mono_ns(), meter.cpu_ns != 0 ? thread_cpu_ns() : 0);
     if (meter.is_spent) {
         atomic_fetch_add_explicit(&refusals, 1, memory_order_relaxed);
@@ -118,6 +124,9 @@ bool match_budget_is_spent(void)
 {
     if (meter.route == NULL) {
         return false;
+    }
+    if (work_left != NULL) {
+        return *work_left <= 0;
     }
     uint64_t now_ns = time_mono_ns();
     if (!meter.is_spent && now_ns - meter.checked_ns >= CHECK_NS) {

@@ -13,6 +13,7 @@
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
+#include "node/base/work_count.h"
 
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <ctype.h>
@@ -35,6 +36,8 @@ enum {
     CODE_PER_BYTE = 12,   /* timed code for each byte of a pattern */
     MEMORY_PER_CODE = 24, /* both codes and their machine code, for each byte of timed code */
     CODE_PER_SCAN = 8,    /* the least code that scans the subject and then goes back */
+    WORK_PER_STEP = 8,
+    BYTES_PER_WORK = 2,
     CHECKED_SETS = 1024,
     CHECKED_WAYS = 4,
 };
@@ -331,14 +334,54 @@ static int run_code(const pcre2_code *code, uint32_t steps, const char *subject,
     return pcre2_match(code, (PCRE2_SPTR)subject, len, 0, 0, scratch->data, scratch->context);
 }
 
+/* The most bytes of subject and code that one step can read. */
+static size_t step_work(const struct regex *regex, size_t code_size, size_t len)
+{
+    return len + code_size * (1 + MIN(regex->scan_max, len) / CODE_PER_SCAN);
+}
+
+/* The header of compiled code differs between versions of PCRE2. */
+static size_t empty_code_size(void)
+{
+    static _Thread_local size_t size;
+    if (size == 0) {
+        pcre2_code *code = compile_code("", 0, NULL);
+        size = size_of_code(code);
+        pcre2_code_free(code);
+    }
+    return size;
+}
+
+/* PCRE2 does not report its steps, so each attempt pays for its limit, which then doubles. The
+ * interpreter runs because JIT code counts differently, and not every machine allows it. */
+static int run_counted(const struct regex *regex, const char *subject, size_t len,
+                       struct regex_scratch *scratch)
+{
+    size_t work = WORK_PER_STEP +
+                  step_work(regex, regex->code_size - empty_code_size(), len) / BYTES_PER_WORK;
+    int rc = PCRE2_ERROR_MATCHLIMIT;
+    for (uint32_t steps = 2; rc == PCRE2_ERROR_MATCHLIMIT && steps < 2 * MATCH_LIMIT; steps *= 2) {
+        work_count(steps * work);
+        if (*work_left <= 0) {
+            break;
+        }
+        (void)pcre2_set_match_limit(scratch->context, steps);
+        rc = pcre2_match(regex->code, (PCRE2_SPTR)subject, len, 0, PCRE2_NO_JIT, scratch->data,
+                         scratch->context);
+    }
+    return rc;
+}
+
 static int run_within_budget(const struct regex *regex, const char *subject, size_t len,
                              struct regex_scratch *scratch)
 {
+    if (work_left != NULL) {
+        return run_counted(regex, subject, len, scratch);
+    }
     if (match_budget_is_spent()) {
         return PCRE2_ERROR_CALLOUT;
     }
-    size_t step_work = len + regex->code_size * (1 + MIN(regex->scan_max, len) / CODE_PER_SCAN);
-    uint32_t steps = (uint32_t)(UNTIMED_WORK / step_work);
+    uint32_t steps = (uint32_t)(UNTIMED_WORK / step_work(regex, regex->code_size, len));
     scratch->callouts_left = scratch->callouts_per_check =
         (uint32_t)(UNTIMED_WORK / (len + regex->code_size));
     int rc =

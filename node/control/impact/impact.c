@@ -50,7 +50,7 @@ struct impact_progress {
     json_t *causes;    /* as in struct assessment */
     json_t *losses;    /* loss_list.causes */
     bool is_truncated; /* so many routes are affected that the search has stopped */
-    bool has_timed_out;
+    bool is_over_limit;
 };
 
 /* One slice of the sweep. It previews the whole write, which may take several turns. */
@@ -489,7 +489,7 @@ static void assess_takeovers(void *state)
         }
         losses_from_ports(&assessment->losses, before, after);
     }
-    assessment->progress->has_timed_out |= !takeovers_find(&assessment->takeovers);
+    assessment->progress->is_over_limit |= !takeovers_find(&assessment->takeovers);
 }
 
 static json_t *describe(const char *cause, json_t *routes, bool is_complete)
@@ -565,7 +565,7 @@ static void limit_sweep(struct assessment *assessment)
 static void describe_routes(const struct assessment *assessment, json_t *warnings)
 {
     bool is_complete = !assessment->progress->is_truncated;
-    if (assessment->progress->has_timed_out) {
+    if (assessment->progress->is_over_limit) {
         (void)json_array_append_new(
             warnings, json_string("the write moves too many paths to check them all for lost "
                                   "protection or traffic; smaller writes are checked completely"));

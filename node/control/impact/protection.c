@@ -5,6 +5,7 @@
 
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
+#include "node/base/work_count.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile_match.h"
 #include "node/control/compile/compile_tls.h"
@@ -20,6 +21,7 @@
 
 bool text_list_has(struct text_list list, const char *text)
 {
+    work_count(list.count * (3 + strlen(text) / 32));
     for (size_t i = 0; i < list.count; i++) {
         if (strcmp(list.items[i], text) == 0) {
             return true;
@@ -76,6 +78,7 @@ static bool compile_filter(const struct network_filter *filter, struct cidr_set 
     const struct text_list lists[] = {filter->allow, filter->also, filter->deny};
     bool is_complete = true;
     for (size_t i = 0; i < FILTER_SETS; i++) {
+        work_count(100 * lists[i].count);
         is_complete &= lists[i].count == 0 ||
                        cidr_set_compile((const char *const *)lists[i].items, lists[i].count,
                                         filter->owner, &sets[i], NULL) == RC_OK;
@@ -149,6 +152,7 @@ static void report(const struct field_change *change, const char *field, const c
     const ProtobufCFieldDescriptor *descriptor =
         protobuf_c_message_descriptor_get_field_by_name(change->row->type, field);
     char *text = mem_printf("%s.%s %s", change->path, json_field_name(descriptor, name), words);
+    work_count(500);
     change->query->report(change->query->context, change->row->loss, text);
     mem_free(text);
 }
@@ -160,6 +164,7 @@ static void compare_messages(const struct protection_query *query, const char *p
         return;
     }
     const ProtobufCMessageDescriptor *type = (before != NULL ? before : after)->descriptor;
+    work_count(protection_row_count);
     ProtobufCMessage *defaults = NULL;
     if (before == NULL || after == NULL) {
         defaults = mem_new(type->sizeof_message);
@@ -179,6 +184,7 @@ static void compare_messages(const struct protection_query *query, const char *p
             .before = values_of(before != NULL ? before : defaults, row->fields),
             .after = values_of(after != NULL ? after : defaults, row->fields),
         };
+        work_count(80);
         const char *words = row->rule(&change);
         if (words != NULL) {
             report(&change, row->fields, words);

@@ -3,6 +3,7 @@
  */
 #include "node/control/impact/protection_rules.h"
 
+#include "node/base/work_count.h"
 #include "node/control/compile/compile_tls.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/acme_dns.h"
@@ -282,6 +283,7 @@ const char *rule_denial(const struct field_change *change)
 static bool same_block(const char *a, const char *b)
 {
     for (;; a++, b++) {
+        work_count(8);
         a += strspn(a, " \t\r\n");
         b += strspn(b, " \t\r\n");
         if (*a != *b || *a == '\0' || strncmp(a, "-----END", strlen("-----END")) == 0) {
@@ -299,6 +301,7 @@ const char *rule_ca_bundle(const struct field_change *change)
         return before != NULL && after == NULL ? REMOVED_TEXT : NULL;
     }
     for (const char *at = strstr(after, begin); at != NULL; at = strstr(at + 1, begin)) {
+        work_count(strlen(before) / 8);
         const char *known = strstr(before, begin);
         while (known != NULL && !same_block(known, at)) {
             known = strstr(known + 1, begin);
@@ -1010,6 +1013,7 @@ static bool has_rules(const Skein__WafExclusion *exclusion, const char *range)
     uint32_t first, last, from, to;
     bool found = false;
     for (size_t i = 0; i < exclusion->n_rules && !found; i++) {
+        work_count(30);
         found = waf_rule_range(range, &first, &last) &&
                 waf_rule_range(exclusion->rules[i], &from, &to) && from <= first && last <= to;
     }
@@ -1022,6 +1026,7 @@ static bool is_excluded(const Skein__Waf *waf, const Skein__WafExclusion *exclus
     size_t count = MIN(exclusion->n_rules + exclusion->n_tags, ARRAY_LEN(covered));
     for (size_t i = 0; i < waf->n_exclusions; i++) {
         const Skein__WafExclusion *old = waf->exclusions[i];
+        work_count(10);
         bool applies = has_scope_of(old, exclusion);
         for (size_t j = 0; applies && j < count; j++) {
             covered[j] =

@@ -4,6 +4,7 @@
 #include "node/control/impact/impact_int.h"
 
 #include "node/base/mem.h"
+#include "node/base/work_count.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -29,6 +30,7 @@ const char *pattern_skip_atom(const char *at)
             depth--;
         }
         at += *at != '\0';
+        work_count(2);
     } while (depth > 0 && *at != '\0');
     return at;
 }
@@ -144,6 +146,7 @@ static void put_values(struct sampler *sampler, enum proxy_source source, enum s
                              ? mem_printf("\r\n%s: ", condition->name)
                              : mem_printf("%s%s=", source == PROXY_IN_QUERY ? "&" : "\r\nCookie: ",
                                           condition->name);
+            work_count(100 + sampler->head.len / 8);
             if (strstr(sampler->head.data, name) == NULL) {
                 (void)buf_puts(&sampler->head, name);
                 if (condition->comparison == PROXY_MATCHES_REGEX) {
@@ -176,6 +179,7 @@ static void put_request(struct sampler *sampler, const char *path, enum sample_t
     put_values(sampler, PROXY_IN_HEADER, twist);
     put_values(sampler, PROXY_IN_COOKIE, twist);
     (void)buf_puts(head, "\r\n\r\n");
+    work_count(200 + 4 * head->len);
 }
 
 /* Takes the path. */

@@ -4,6 +4,7 @@
  */
 #include "node/control/impact/impact_int.h"
 
+#include "node/base/work_count.h"
 #include "node/control/compile/compile_match.h"
 #include "node/control/impact/protection_rules.h"
 
@@ -19,6 +20,7 @@ static bool has_unknown_condition(const Skein__RouteSpec *spec)
     if (spec->match == NULL) {
         return false;
     }
+    work_count(40);
     Skein__RequestMatch rest = *spec->match;
     rest.n_methods = rest.n_headers = rest.n_query = rest.n_cookies = 0;
     rest.n_values = rest.n_clients = rest.n_paths = 0;
@@ -165,6 +167,7 @@ static bool steps_cover(const struct selector *outer, const struct selector *inn
 static size_t common_methods(const struct matcher *outer, const struct matcher *inner,
                              bool with_case)
 {
+    work_count((size_t)4 * inner->method_count * outer->method_count);
     size_t count = 0;
     for (size_t i = 0; i < inner->method_count; i++) {
         bool is_listed = false;
@@ -196,6 +199,8 @@ static bool decides(const struct selector *given, const struct selector *owner, 
     const struct proxy_condition *wanted = &owner->matcher->conditions[index].spec;
     bool is_template = wanted->source == PROXY_IN_TEMPLATE;
     bool compares_true = holds != wanted->invert;
+    size_t work = 4 + (strlen(wanted->name) + owner->matcher->conditions[index].value_len) / 16;
+    work_count(work * (1U + given->matcher->condition_count));
     for (size_t i = 0; i < given->matcher->condition_count; i++) {
         const struct proxy_condition *own = &given->matcher->conditions[i].spec;
         if (own->source != wanted->source || strcmp(own->name, wanted->name) != 0 ||
@@ -230,6 +235,7 @@ bool selector_client(const struct selector *selector, size_t index, struct addr 
     if (index % 2 == 1) {
         network_advance(&network);
     }
+    work_count(network.len == 4 ? 200 : 500); /* with the lookups that follow */
     *ret_client = network_address(&network);
     return true;
 }

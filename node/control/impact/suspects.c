@@ -6,6 +6,7 @@
 #include "admin/server/show.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/base/work_count.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile_match.h"
 #include "node/control/impact/protection.h"
@@ -88,6 +89,7 @@ bool pool_has_endpoint(const struct pool *pool, const struct routing *live)
     const struct endpoint_node *node =
         pool != NULL && pool_serves(pool) ? pool_endpoints(pool) : NULL;
     while (node != NULL && (!endpoint_is_usable(node) || is_down(live, node))) {
+        work_count(20);
         node = node->next;
     }
     return node != NULL;
@@ -768,6 +770,7 @@ static bool sends_to(const Skein__Route *route, const char *backend)
 {
     char id[OBJECT_ID_MAX + 1];
     for (size_t i = 0; i <= route->spec->n_to; i++) {
+        work_count(60);
         if (backend_at(route, i, id) && strcmp(id, backend) == 0) {
             return true;
         }

@@ -7,6 +7,7 @@
 #include "node/base/match_budget.h"
 #include "node/base/mem.h"
 #include "node/base/regex.h"
+#include "node/base/work_count.h"
 #include "node/control/impact/protection_rules.h"
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_hosts.h"
@@ -19,14 +20,19 @@
 #include "proto/validate/route_tls.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
+/* Work is in the units of work_count.h. */
 enum {
-    BUDGET_MS = 500,     /* of CPU time; witnesses may use the first half */
-    CHANGES_PER_MS = 10, /* a large write gets more time */
-    WORK_PER_CHECK = 4096,
-    VISIT_WORK = 64,
+    PROOF_WORK_MAX = 500 * 1000 * 1000,
+    SAMPLE_WORK_MAX = 250 * 1000 * 1000,
+    PAIR_SAMPLE_WORK_MAX = 50 * 1000 * 1000,
+    WORK_PER_CHANGE = 100 * 1000, /* a large write gets more of both kinds */
+    WORK_PER_ITEM = 20 * 1000,    /* of the cursor */
+    COMPARE_WORK = 3,             /* for each route of a comparison that the paths decide */
+    VISIT_WORK = 150,
+    LOAD_WORK = 300, /* to load one route into a dry run */
     LISTENER_ROUTES_MAX = 2000,
 };
 
@@ -34,7 +40,8 @@ struct candidate {
     const struct route *route;
     const struct route *counterpart; /* the same Route and host in the other preview, or NULL */
     struct selector selector;        /* has no matcher or lead until the view is compiled */
-    size_t work;                     /* the relative cost of one comparison */
+    size_t work;                     /* for a comparison of its path */
+    size_t visit_work;               /* for reading its whole spec */
     bool stays;                      /* the counterpart has the same requests and precedence */
     bool restricts;
     bool is_dropped; /* it restricts paths that may get no route, or one that diverts */
@@ -55,6 +62,8 @@ struct host_view {
     bool refuses_plaintext;   /* some route does */
     struct proxy_rule *rules; /* parallel to the candidates; NULL until the view is compiled */
     struct matchers matchers;
+    size_t match_work; /* for reading all paths and conditions */
+    size_t condition_count;
     UT_hash_handle hh;
 };
 
@@ -76,9 +85,13 @@ struct finder {
     json_t *wider_hosts; /* whose routes are added */
     struct host_view *views;
     struct compile_store store;
-    int64_t deadline_ms;
-    int64_t left_ms;
-    size_t work; /* since left_ms was set */
+    struct regex_scratch *scratch;
+    /* Nothing may be counted again after a pause, because pauses depend on the clock. */
+    bool is_counting;
+    int64_t proof_left;
+    int64_t sample_left;
+    int64_t pair_left;    /* the part of sample_left that the current pair may use */
+    int64_t left_at_item; /* their sum when the cursor last counted it */
     /* The host and the pair that are being examined, before and after the write: */
     struct host_view *sides[2];
     struct dry_run *runs[2];
@@ -87,27 +100,31 @@ struct finder {
     struct takeover takeover;
     enum takeover_evidence evidence;
     /* Where compare_sides has paused; `guards` is NULL if it has not: */
-    const struct candidate **guards;
+    const struct candidate **guards; /* the routes of the first side that restrict access */
     size_t guard_count;
     size_t next[2];
+    size_t next_pair;
+    bool pairs_all;
+    bool has_new_handshake;
 };
 
-static int64_t thread_cpu_ms(void)
-{
-    struct timespec used = {0};
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    return (int64_t)used.tv_sec * 1000 + used.tv_nsec / 1000000;
-}
-
-/* Returns false once the time is used up. */
+/* Returns false once the work for proofs is used up. */
 static bool spend(struct finder *finder, size_t work)
 {
-    finder->work += work;
-    if (finder->work >= WORK_PER_CHECK) {
-        finder->work = 0;
-        finder->left_ms = finder->deadline_ms - thread_cpu_ms();
+    finder->proof_left -= (int64_t)work;
+    return finder->proof_left > 0;
+}
+
+/* Like cursor_continues, for items that may be very cheap or very expensive. */
+static bool continues_after_work(struct finder *finder, struct impact_cursor *cursor)
+{
+    int64_t left = finder->proof_left + finder->sample_left;
+    if (finder->left_at_item - left < WORK_PER_ITEM) {
+        return true;
     }
-    return finder->left_ms > 0;
+    finder->cursor->work += (size_t)(finder->left_at_item - left) / WORK_PER_ITEM;
+    finder->left_at_item = left;
+    return cursor_continues(cursor);
 }
 
 /* ---- the hosts of a preview ---- */
@@ -157,11 +174,12 @@ static bool diverts(const Skein__RouteSpec *spec)
            !route_restricts_access(&rest, NULL);
 }
 
-/* An address list counts as the most networks that a proof reads. */
-static size_t client_work(const struct route *route)
+/* Movers come first. The id makes the counted work independent of the order of arrival. */
+static int compare_candidates(const void *left, const void *right)
 {
-    const Skein__RequestMatch *match = route_spec(route_object(route))->match;
-    return spec_names_list(&match->base, NULL, NULL) ? SELECTOR_CLIENTS_MAX : match->n_clients;
+    const struct candidate *a = left;
+    const struct candidate *b = right;
+    return a->stays != b->stays ? a->stays - b->stays : strcmp(a->route->id, b->route->id);
 }
 
 static struct candidate candidate_of(const struct routing *routing, const struct routing *other,
@@ -173,7 +191,7 @@ static struct candidate candidate_of(const struct routing *routing, const struct
         .route = route,
         .counterpart = twin,
         .selector = {.spec = spec, .settings = settings_spec_of(routing)},
-        .work = spec->match != NULL ? VISIT_WORK + client_work(route) : 1,
+        .work = COMPARE_WORK + (spec->path != NULL ? strlen(spec->path) / 16 : 0),
         .stays = twin != NULL && twin->extent == route->extent &&
                  diverts(spec) == diverts(route_spec(route_object(twin))) &&
                  specs_select_the_same(spec, route_spec(route_object(twin))) &&
@@ -217,13 +235,10 @@ static struct host_view *view_of(struct finder *finder, const struct routing *ro
             *candidate = candidate_of(routing, other, route, (unsigned)key.protocol);
             view->refuses_plaintext |= !route_accepts_plaintext(candidate->selector.spec);
             view->has_tls |= candidate->selector.spec->tls != NULL;
-            if (!candidate->stays) {
-                const struct candidate mover = *candidate;
-                *candidate = view->candidates[view->mover_count];
-                view->candidates[view->mover_count++] = mover;
-            }
+            view->mover_count += !candidate->stays;
         }
     }
+    qsort(view->candidates, view->count, sizeof(*view->candidates), compare_candidates);
     HASH_ADD(hh, finder->views, key, sizeof(key), view);
     return view;
 }
@@ -271,7 +286,15 @@ static void compile_view(struct finder *finder, struct host_view *view)
                   &(struct rules){.rules = rules, .count = count, .matcher_count = count}, from);
     for (size_t i = 0; i < count; i++) {
         const struct matcher *matcher = &view->matchers.items[i];
-        struct selector *selector = &view->candidates[matcher->rule - rules].selector;
+        struct candidate *candidate = &view->candidates[matcher->rule - rules];
+        struct selector *selector = &candidate->selector;
+        const Skein__RouteSpec *spec = selector->spec;
+        candidate->visit_work = skein__route_spec__get_packed_size(spec) / 8 + 20 * spec->n_to;
+        view->match_work += candidate->work;
+        if (spec->match != NULL) {
+            view->match_work += skein__request_match__get_packed_size(spec->match);
+        }
+        view->condition_count += matcher->condition_count;
         selector->matcher = matcher;
         selector->lead = path_lead_of(matcher->rule->path, matcher->rule->path_type);
     }
@@ -290,11 +313,14 @@ static bool try_witness(void *context, const char *head, const struct addr *clie
 {
     struct finder *finder = context;
     for (size_t i = 0; i < 2; i++) {
-        if (!spend(finder, WORK_PER_CHECK) || finder->left_ms < BUDGET_MS / 2) {
+        const struct host_view *view = finder->sides[i];
+        work_count(VISIT_WORK + view->match_work + (2 + view->condition_count) * strlen(head));
+        if (*work_left <= 0) {
             return true;
         }
         if (finder->runs[i] == NULL) {
-            finder->runs[i] = dry_run_open(finder->sides[i]->rules, finder->sides[i]->count);
+            work_count(LOAD_WORK * (64 + view->count) + 8 * view->match_work);
+            finder->runs[i] = dry_run_open(view->rules, view->count);
         }
         if (strcmp(dry_run_route(finder->runs[i], head, client, finder->takeover.is_tls),
                    finder->pair[i]->route->id) != 0) {
@@ -305,18 +331,28 @@ static bool try_witness(void *context, const char *head, const struct addr *clie
     return true;
 }
 
+static void find_witness(struct finder *finder, const struct sample_search *samples)
+{
+    const int64_t granted = MIN(finder->sample_left, (int64_t)PAIR_SAMPLE_WORK_MAX);
+    if (granted > 0) {
+        finder->pair_left = granted;
+        work_left = &finder->pair_left;
+        samples_visit(samples);
+        work_left = &finder->proof_left;
+        finder->sample_left -= granted - finder->pair_left;
+    }
+}
+
 /* An Exact route has one path, so the other route's compiled expression can decide. */
 static bool misses_exact_path(struct finder *finder, const struct matcher *expression,
                               const struct rule *exact)
 {
-    struct regex_scratch *scratch = NULL;
     match_budget_begin(expression->route, 0);
-    bool misses = expression->path != NULL && exact->path_type == PATH_EXACT &&
-                  expression->rule->path_form == exact->path_form &&
-                  spend(finder, WORK_PER_CHECK) &&
-                  regex_match(expression->path, exact->path, exact->path_len, &scratch) == MATCH_NO;
+    bool misses =
+        expression->path != NULL && exact->path_type == PATH_EXACT &&
+        expression->rule->path_form == exact->path_form &&
+        regex_match(expression->path, exact->path, exact->path_len, &finder->scratch) == MATCH_NO;
     (void)match_budget_end();
-    regex_scratch_free(scratch);
     return misses;
 }
 
@@ -336,10 +372,9 @@ enum takeover_evidence takeover_check(const struct takeover *takeover)
             return finder->evidence = MOVE_IMPOSSIBLE;
         }
         samples.selectors[side] = samples.selectors[2 + side] = &own->selector;
-        for (size_t i = 0; i < finder->sides[side]->count && spend(finder, own->work + other->work);
-             i++) {
+        for (size_t i = 0; i < finder->sides[side]->count && finder->proof_left > 0; i++) {
             const struct candidate *rival = &finder->sides[side]->candidates[i];
-            finder->work += rival->work;
+            (void)spend(finder, COMPARE_WORK + rival->work);
             if (selector_preempts(&rival->selector, &own->selector, &other->selector) &&
                 !frees_spellings(finder->pair[0], finder->pair[1]) &&
                 !(side == 1 && other->restricts && !diverts(other->selector.spec) &&
@@ -352,7 +387,7 @@ enum takeover_evidence takeover_check(const struct takeover *takeover)
         }
     }
     finder->evidence = MOVE_POSSIBLE;
-    samples_visit(&samples);
+    find_witness(finder, &samples);
     return finder->evidence;
 }
 
@@ -369,7 +404,8 @@ static void visit(struct finder *finder, enum takeover_kind kind, const struct c
     finder->pair[0] = from;
     finder->pair[1] = to;
     finder->evidence = MOVE_UNCHECKED;
-    finder->work += VISIT_WORK;
+    (void)spend(finder, VISIT_WORK + (from != NULL ? from->visit_work : 0) +
+                            (to != NULL ? to->visit_work : 0));
     finder->search->visit(finder->search->context, &takeover);
 }
 
@@ -379,7 +415,7 @@ static void visit(struct finder *finder, enum takeover_kind kind, const struct c
 static bool view_covers(struct finder *finder, const struct host_view *view,
                         const struct candidate *inner, bool (*skips)(const Skein__RouteSpec *))
 {
-    for (size_t i = 0; view != NULL && i < view->count; i++) {
+    for (size_t i = 0; view != NULL && i < view->count && finder->proof_left > 0; i++) {
         const struct candidate *outer = &view->candidates[i];
         if (spend(finder, outer->work + inner->work) &&
             selector_covers(&outer->selector, &inner->selector) &&
@@ -409,18 +445,33 @@ static bool changes_handshake(const struct finder *finder)
     return messages_differ(auth[0], auth[1]) && finder->sides[0]->tls_decider != NULL;
 }
 
-/* `guards` lists the routes of the first side that restrict access, and ends with NULL. */
-static void pair_with(struct finder *finder, const struct candidate *to,
-                      const struct candidate *const *guards, bool stays)
+/* Whether the route can also harm the requests of routes that restrict nothing. */
+static bool may_hurt_any(const struct finder *finder, const struct candidate *to)
 {
     const struct host_view *before = finder->sides[0];
-    bool may_hurt_any =
-        !finder->takeover.is_exposure &&
-        ((before->has_tls && to->selector.spec->tls == NULL) ||
-         (before->refuses_plaintext && route_accepts_plaintext(to->selector.spec)) ||
-         finder->search->is_troubled(finder->search->context, to->route));
-    for (size_t i = 0; may_hurt_any ? i < before->count : guards[i] != NULL; i++) {
-        const struct candidate *from = may_hurt_any ? &before->candidates[i] : guards[i];
+    return !finder->takeover.is_exposure &&
+           ((before->has_tls && to->selector.spec->tls == NULL) ||
+            (before->refuses_plaintext && route_accepts_plaintext(to->selector.spec)) ||
+            finder->search->is_troubled(finder->search->context, to->route));
+}
+
+/* If this pauses, the same call continues it. */
+static void pair_with(struct finder *finder, struct impact_cursor *cursor,
+                      const struct candidate *to, bool stays)
+{
+    const struct host_view *before = finder->sides[0];
+    size_t first = finder->next_pair;
+    finder->next_pair = 0;
+    if (first == 0) {
+        finder->pairs_all = may_hurt_any(finder, to);
+    }
+    for (size_t i = first; i < (finder->pairs_all ? before->count : finder->guard_count); i++) {
+        const struct candidate *from =
+            finder->pairs_all ? &before->candidates[i] : finder->guards[i];
+        if (i > first && !continues_after_work(finder, cursor)) {
+            finder->next_pair = i;
+            return;
+        }
         if (stays && from->stays) {
             break; /* so do all later ones */
         }
@@ -450,6 +501,7 @@ static void end_comparison(struct finder *finder)
     mem_free((void *)finder->guards);
     finder->guards = NULL;
     finder->guard_count = 0;
+    finder->next_pair = 0;
     for (size_t i = 0; i < 2; i++) {
         dry_run_free(finder->runs[i]);
         finder->runs[i] = NULL;
@@ -464,10 +516,12 @@ static void compare_sides(struct finder *finder, bool is_same_host, const struct
     struct impact_cursor *cursor = only == NULL ? finder->cursor : &(struct impact_cursor){0};
     struct host_view *before = finder->sides[0];
     struct host_view *after = finder->sides[1];
-    bool has_new_handshake = changes_handshake(finder);
     if (finder->guards == NULL) {
-        if ((is_same_host && before->mover_count + after->mover_count == 0 && !has_new_handshake) ||
-            !spend(finder, VISIT_WORK + before->count)) {
+        finder->has_new_handshake = changes_handshake(finder);
+        if ((is_same_host && before->mover_count + after->mover_count == 0 &&
+             !finder->has_new_handshake) ||
+            !spend(finder, VISIT_WORK + COMPARE_WORK *
+                                            (before->count + (after != NULL ? after->count : 0)))) {
             return;
         }
         finder->guards = mem_array(before->count + 1, sizeof(void *));
@@ -475,7 +529,8 @@ static void compare_sides(struct finder *finder, bool is_same_host, const struct
     for (size_t i = 0; i < 2 && cursor_continues(cursor); i++) {
         compile_view(finder, finder->sides[i]);
     }
-    while (finder->next[0] < before->count && cursor_continues(cursor)) {
+    while (finder->next[0] < before->count && continues_after_work(finder, cursor) &&
+           cursor_continues(cursor)) {
         struct candidate *from = &before->candidates[finder->next[0]++];
         from->is_dropped = from->restricts && !diverts(from->selector.spec) && only == NULL &&
                            !(is_same_host && from->stays) &&
@@ -490,14 +545,18 @@ static void compare_sides(struct finder *finder, bool is_same_host, const struct
             visit(finder, TAKEOVER_UNROUTED, from, NULL);
         }
     }
-    while (after != NULL && finder->next[1] < after->count && spend(finder, 1) &&
-           cursor_continues(cursor)) {
+    while (after != NULL && finder->next[1] < after->count && finder->proof_left > 0 &&
+           continues_after_work(finder, cursor) && cursor_continues(cursor)) {
         const struct candidate *to = &after->candidates[finder->next[1]++];
         if (only != NULL && to->route != only) {
             continue;
         }
-        pair_with(finder, to, finder->guards, is_same_host && to->stays);
-        if (has_new_handshake) {
+        pair_with(finder, cursor, to, is_same_host && to->stays);
+        if (cursor->is_paused) {
+            finder->next[1]--;
+            return;
+        }
+        if (finder->has_new_handshake) {
             visit(finder, TAKEOVER_HANDSHAKE, &(struct candidate){.route = before->tls_decider},
                   to);
         }
@@ -749,8 +808,12 @@ static void examine_hosts(void *finder)
 static void start_budget(void *state)
 {
     struct finder *finder = state;
-    finder->left_ms = BUDGET_MS + (int64_t)finder->search->after->changes.count / CHANGES_PER_MS;
-    finder->deadline_ms = thread_cpu_ms() + finder->left_ms;
+    int64_t extra = (int64_t)finder->search->after->changes.count * WORK_PER_CHANGE;
+    finder->proof_left = PROOF_WORK_MAX + extra;
+    finder->sample_left = SAMPLE_WORK_MAX + extra;
+    finder->left_at_item = finder->proof_left + finder->sample_left;
+    work_left = &finder->proof_left;
+    finder->is_counting = true;
 }
 
 static void compare_listeners(void *state)
@@ -781,12 +844,13 @@ bool takeovers_find(struct takeover_search *search)
             .search = search, .cursor = search->after->cursor, .wider_hosts = json_object()};
     }
     struct finder *finder = search->finder;
-    finder->deadline_ms = thread_cpu_ms() + finder->left_ms; /* a pause does not count */
-    if (!cursor_run(finder->cursor, steps, &finder->step, finder)) {
-        finder->left_ms = finder->deadline_ms - thread_cpu_ms();
+    work_left = finder->is_counting ? &finder->proof_left : NULL;
+    bool is_done = cursor_run(finder->cursor, steps, &finder->step, finder);
+    work_left = NULL;
+    if (!is_done) {
         return true;
     }
-    return finder->left_ms > 0 && !finder->moves.is_truncated &&
+    return finder->proof_left > 0 && !finder->moves.is_truncated &&
            search->exposures.count < EXPOSURES_MAX && !search->exposures.is_truncated;
 }
 
@@ -806,6 +870,7 @@ void takeovers_deinit(struct takeover_search *search)
     }
     if (finder->views == NULL) {
         compile_store_free(&finder->store);
+        regex_scratch_free(finder->scratch);
         json_decref(finder->wider_hosts);
         MEM_FREE(search->finder);
     }

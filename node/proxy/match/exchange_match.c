@@ -5,6 +5,7 @@
 #include "node/proxy/match/exchange_match.h"
 
 #include "node/base/match_budget.h"
+#include "node/base/work_count.h"
 #include "node/http/cookie.h"
 #include "node/http/query_edit.h"
 #include "node/proxy/api/proxy_explain.h"
@@ -96,8 +97,11 @@ static enum match_result compare(struct worker *worker, const struct match_condi
                                  const char *text, size_t len)
 {
     size_t wanted = condition->value_len;
-    if (len > LONG_VALUE_BYTES && match_budget_is_spent()) {
-        return MATCH_UNDECIDED;
+    if (len > LONG_VALUE_BYTES) {
+        work_count(condition->spec.comparison == PROXY_CONTAINS ? len * (4 + wanted / 16) : len);
+        if (match_budget_is_spent()) {
+            return MATCH_UNDECIDED;
+        }
     }
     switch (condition->spec.comparison) {
     case PROXY_EQUALS:

@@ -235,7 +235,6 @@ def test_status_knows_which_route_takes_an_oidc_callback(site):
 
 
 @pytest.mark.long
-@pytest.mark.timing  # the check has a budget of CPU time
 def test_ten_thousand_harmless_edits_are_silent(site):
     def hosts(priority: int) -> Specs:
         return {f"{name}{i}": {"host": f"h{i}.test", **spec, "priority": priority}
@@ -246,13 +245,26 @@ def test_ten_thousand_harmless_edits_are_silent(site):
     site.write({})
 
 
-@pytest.mark.timing  # the check has a budget of CPU time
+@pytest.mark.scale
 def test_a_large_host_is_checked_or_reported(site):
     specs = {"open": {}, **{f"r{i}": regex(f"/p{i}/.*", **DENY) for i in range(1000)}}
     site.write(specs)
     assert site.write({**specs, "new": regex("/new/.*")}) == []
     slow = [document(f"s{i}", regex(f"(/|p|[0-9]|.?)*(.*)*{i}!")) for i in range(300)]
     assert "too many paths to check" in site.api.apply(slow, "?strict", expect=409).text
+    site.write({})
+
+
+def test_the_limit_of_the_check_is_a_count(site):
+    """The expression needs thousands of steps to miss each path, and its length makes them count much."""
+    costly = document("costly", regex("/(a|aa)*(b|" + "c" * 900 + ")", priority=1))
+
+    def warnings(count):
+        site.write({f"r{i}": {"path": f"/{'a' * 15}-{i:03}", "pathType": "Exact", **DENY} for i in range(count)})
+        return site.api.apply(costly, "?dryRun").json().get("warnings", [])
+
+    assert warnings(16) == []
+    assert "too many paths to check" in " ".join(warnings(17))
     site.write({})
 
 

@@ -467,7 +467,6 @@ def test_patch_rollback_and_parts(node):
 
 
 @pytest.mark.long
-@pytest.mark.timing  # the check of a write gets 500 ms of CPU time
 def test_thousands_of_harmless_paths_do_not_warn(node):
     clear(node)
     node.api.apply(site("any", host="*"))

@@ -4,6 +4,7 @@
 #include "tests/support/unit.h"
 
 #include "node/base/match_budget.h"
+#include "node/base/work_count.h"
 
 #include <time.h>
 
@@ -58,12 +59,28 @@ static void preemption_does_not_count(void **state UNUSED)
     assert_in_range(match_budget_end(), 0, 100);
 }
 
+static void counted_work_replaces_the_clock(void **state UNUSED)
+{
+    static int64_t left = 2;
+    work_left = &left;
+    match_budget_begin("counted/a", 0);
+    for (int i = 0; i < 3; i++) {
+        cpu_us += 1000000;
+        assert_int_equal(match_budget_is_spent(), i == 2);
+        work_count(1);
+    }
+    assert_int_equal(match_budget_end(), 0);
+    work_left = NULL;
+    assert_int_equal(run_endlessly("counted/a", 0), 50);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_namespace_spends_only_its_own_share),
         cmocka_unit_test(the_phases_of_a_request_add_up),
         cmocka_unit_test(preemption_does_not_count),
+        cmocka_unit_test(counted_work_replaces_the_clock),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
