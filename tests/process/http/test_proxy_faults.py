@@ -108,7 +108,7 @@ def test_connect_timeout_goes_to_another_endpoint(driver_of, origin_of):
     hole.close()
 
 
-@pytest.mark.parametrize("method, again", [("GET", True), ("PUT", True), ("POST", False)])
+@pytest.mark.parametrize("method, again", [("GET", True), ("PUT", True), ("POST", False), ("PATCH", False)])
 def test_stale_pooled_connection(driver_of, origin_of, method, again):
     """The endpoint takes the request on a pooled connection and closes without a byte."""
 

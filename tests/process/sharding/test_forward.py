@@ -4,6 +4,7 @@ import json
 import select
 import socket
 import ssl
+import struct
 import threading
 
 import pytest
@@ -269,6 +270,24 @@ def test_served_here_when_no_owner_can_be_reached(made):
     assert node.fate("sent") == node.fate("failures") == node.fate("on_demand") == 1
     assert get(dial(node.port))[0] == 200  # as any other host now
     assert node.cmd("wish") == ""
+
+
+@pytest.mark.parametrize("method, status, served_here", [("GET", 200, 1), ("POST", 502, 0)])
+def test_after_a_reset_by_the_owner_only_an_idempotent_request_is_served_here(made, method, status, served_here):
+    """A reset of a request without a body does not count as a lost owner, so only the method decides."""
+
+    def reset(wire, _):
+        until(lambda: b"HTTP/1.1" in wire.sock.recv(4096, socket.MSG_PEEK), "the request arrives")
+        wire.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        wire.sock.close()
+
+    origin, owner, node = made(Script()), made(Script(reset)), made(Node())
+    node.forward(owner.address)
+    wire = dial(node.port)
+    wire.send(f"{method} / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+    until(lambda: select.select([wire.sock], [], [], 0)[0] or node.cmd("wish"), "a response or an activation")
+    local(node, origin)
+    assert (wire.response()[0], len(origin.requests)) == (status, served_here)
 
 
 def test_what_is_not_served_here_either_is_told(made):

@@ -218,6 +218,21 @@ static void lone_standby(void **state)
     }
 }
 
+/* Two of four members reach each other, so only the count of votes stops their claim. */
+static void half_is_no_majority(void **state UNUSED)
+{
+    settle(1, 4, 1);
+    size_t owner = rig_owner(&rig, 0, 0);
+    rig.segment[(owner + 1) % 4] = rig.segment[(owner + 2) % 4] = 9;
+    rig_run(&rig, 20000);
+    assert_int_equal(rig_owners(&rig, 0, 9), 0);
+    assert_int_equal(rig_owner(&rig, 0, 0), owner);
+    rig.segment[(owner + 3) % 4] = 9;
+    rig_run(&rig, 20000);
+    assert_int_equal(rig_owners(&rig, 0, 9), 1);
+    rig_deinit(&rig);
+}
+
 /* Whoever is alone against a majority that is gone for good keeps what it has. */
 static void last_one_keeps(void **state)
 {
@@ -592,6 +607,7 @@ int main(void)
         cmocka_unit_test(talk_cut),
         cmocka_unit_test(partition_heals),
         cmocka_unit_test(lone_standby),
+        cmocka_unit_test(half_is_no_majority),
         cmocka_unit_test(last_one_keeps),
         cmocka_unit_test(stopped_process),
         cmocka_unit_test(lossy_hour),
