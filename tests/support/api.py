@@ -89,12 +89,12 @@ class Api:
     def cluster(self):
         return self.call("GET", "/v1/cluster", expect=200).json()
 
-    def metrics(self):
+    def metrics(self, prefix=""):
         """{"name{label="x"}": value}"""
         text = self.call("GET", "/metrics", expect=200).text
         samples = {}
         for line in text.splitlines():
-            match = re.fullmatch(r"([a-zA-Z_:][\w:]*(?:\{.*\})?) (\S+)", line)
+            match = line.startswith(prefix) and _SAMPLE.fullmatch(line)
             if match:
                 samples[match.group(1)] = float(match.group(2))
         return samples
@@ -102,7 +102,7 @@ class Api:
     def metric(self, name):
         """The sum over all label sets of a metric."""
         return sum(
-            value for key, value in self.metrics().items() if key.partition("{")[0] == name
+            value for key, value in self.metrics(name).items() if key.partition("{")[0] == name
         )
 
     def resident_kib(self):
@@ -115,6 +115,7 @@ class Api:
         until(self.is_ready, f"node with admin port {self.port} is ready", timeout)
 
 
+_SAMPLE = re.compile(r"([a-zA-Z_:][\w:]*(?:\{.*\})?) (\S+)")
 _CLUSTER_WIDE = ("namespaces", "settings", "nodes", "shards", "listeners")
 _KINDS = {
     "namespaces": "Namespace",

@@ -17,12 +17,14 @@ class Hopeless(Exception):
     """Waiting any longer does not help: goes through until() at once."""
 
 
-def until(check, what, timeout=10.0, pause=0.02):
+def until(check, what, timeout=10.0, pause=None):
     """Call check() until it returns something true; that is returned.
 
     AssertionError, OSError and EOFError count as "not yet"; the last one is told when the time is up.
+    By default, the pause grows with the wait, so that a long wait costs little CPU time.
     """
-    deadline = time.monotonic() + timeout * SLOW
+    started = time.monotonic()
+    deadline = started + timeout * SLOW
     last = None
     while True:
         try:
@@ -34,4 +36,4 @@ def until(check, what, timeout=10.0, pause=0.02):
             last = f"last error: {error!r}"
         if time.monotonic() >= deadline:
             raise Timeout(f"{what}: not within {timeout * SLOW:.1f} s ({last})")
-        time.sleep(pause)
+        time.sleep(min(max((time.monotonic() - started) / 10, 0.02), 0.2) if pause is None else pause)
