@@ -13,9 +13,9 @@ top=$PWD
 
 usage() {
     cat <<USAGE
-usage: tests/fresh.sh [bookworm|trixie] [--quick|--ci|--long] [--sudo] [--deploy-only] [--keep]
+usage: tests/fresh.sh [bookworm|trixie] [--quick|--merge|--ci|--long] [--sudo] [--deploy-only] [--keep]
   bookworm, trixie   the release (this system's own)
-  --quick, --ci, --long
+  --quick, --merge, --ci, --long
                      handed to tests/run.sh
   --sudo             run as a user with sudo, in a private home folder, instead of as root
   --deploy-only      run deploy/run.sh --once and leave the tests out
@@ -39,7 +39,7 @@ clone=/skein
 for arg in "$@"; do
     case $arg in
     bookworm | trixie) release=$arg ;;
-    --quick | --ci | --long) run_flags+=("$arg") ;;
+    --quick | --merge | --ci | --long) run_flags+=("$arg") ;;
     --sudo) clone=/home/user/skein ;;
     --deploy-only) deploy_only=1 ;;
     --keep) keep=1 ;;

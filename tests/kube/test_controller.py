@@ -37,6 +37,7 @@ def wait_certificate(tier, host, leaf):
     until(check, f"{host} has its certificate", 60)
 
 
+@pytest.mark.smoke
 def test_a_route_follows_its_pods_and_leaves_nothing_behind(kube, tier, ns, pods):
     kube.apply(*service(ns, "web", pods[0]), route(ns, "a", "life.test"))
     assert wait_admitted(kube, ns, "a")["host"] == "life.test"
@@ -50,6 +51,7 @@ def test_a_route_follows_its_pods_and_leaves_nothing_behind(kube, tier, ns, pods
     until(lambda: not any(stored(tier, kind, ns) for kind in ("routes", "backends", "endpoints")), "all is gone", 60)
 
 
+@pytest.mark.smoke
 def test_switching_services_fails_no_request(kube, tier, ns, pods):
     kube.apply(*(item for pod in pods for item in service(ns, pod.name, pod)), route(ns, "a", "switch.test", "p3"))
     tier.wait_response("switch.test", pod=pods[3])
@@ -136,6 +138,7 @@ def test_hand_written_objects_and_other_routers_entries_stay(kube, tier, ns, pod
     admin.delete("backends", "manual")
 
 
+@pytest.mark.smoke
 def test_a_bad_object_affects_only_itself(kube, tier, ns, pods):
     leaf = kube.pki.leaf("bad.test")
     mismatched = tls_secret(ns, "tls", leaf)

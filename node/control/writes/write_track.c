@@ -254,8 +254,8 @@ static void deliver(void *self UNUSED, struct control *control)
     check_writing(control);
     check_confirming(control);
     if (control->writes->writing == NULL && control->writes->confirming != NULL) {
-        crash_pending_write =
-            0; /* the write is compiled, so a crash during its wait is unrelated */
+        /* The write is compiled, so a crash during its wait is unrelated. */
+        crash_pending_write = 0;
     }
     bool ended = control->writes->finished != NULL || control->writes->writing == NULL;
     bool later = control->writes->settled != NULL &&

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from support import releases
 from support.api import apply, backend, documents, route
 from support.cluster import Cluster, skeinctl
 from support.pki import Pki
+from support.stored_files import FIXTURES, unpack
 
 KEY = secrets.token_hex()
 EXAMPLE = "replace-this-by-at-least-32-random-bytes"
@@ -160,15 +160,13 @@ def test_new_placeholders_are_refused(node):
 
 
 def test_a_stored_placeholder_serves_and_is_reported(make_cluster):
+    """The archive has the key and the data folder of a stopped node of 0.3, which accepted the routes in `stored`."""
     node = make_cluster(1, workers=1)[0]
-    current, node.program = node.program, releases.skeind_of(releases.THIRD)
+    unpack(FIXTURES / "placeholders.tar.xz", Path(node.folder).parent)
     key = "replace-this-with-a-random-key"
     users = "ann:{PLAIN}${PASSWORD}\n"
     stored = [site("jwt", {"jwt": {"secret": EXAMPLE}}), site("key", api_key(key)),
               site("basic", {"basic": {"users": users}})]
-    apply(node.start().wait_ready(), *stored)
-    node.stop()
-    node.program = current
     node.start().wait_ready()
     assert status(node, "key", key) == 200
     assert len(node.api.list("routes", "?troubled=true")) == 3
