@@ -10,6 +10,8 @@ import subprocess
 
 from support.wait import SLOW, until
 
+# With CAP_SYS_NICE, Chromium raises its own priority and starves the other tests.
+CHROMIUM = [*(["setpriv", "--bounding-set=-sys_nice", "--inh-caps=-sys_nice"] if os.geteuid() == 0 else []), "chromium"]
 FLAGS = ["--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-dev-shm-usage", "--lang=en-US",
          "--disable-background-networking", "--disable-component-update", "--no-proxy-server",
          "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--ignore-certificate-errors",
@@ -22,7 +24,7 @@ class Browser:
         self.socket.settimeout(120 * SLOW)
         with child:  # Chromium reads descriptor 3 and writes descriptor 4.
             self.process = subprocess.Popen(
-                ["sh", "-c", 'exec chromium "$@" 3<&0 4<&0 </dev/null', "sh", *FLAGS, *flags,
+                ["sh", "-c", 'exec "$@" 3<&0 4<&0 </dev/null', "sh", *CHROMIUM, *FLAGS, *flags,
                  f"--user-data-dir={folder}", "about:blank"],
                 stdin=child, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True)
         self.ids, self.unread, self.events, self.session, self.tab = itertools.count(1), b"", [], {}, None

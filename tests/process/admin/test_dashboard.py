@@ -10,6 +10,7 @@ import urllib.request
 import pytest
 
 from support.api import backend, route
+from support.browser import CHROMIUM
 from support.wait import SLOW, until
 
 _EVIL = "<img src=x onerror=\"document.title='taken'\"><script>document.title='taken'</script>"
@@ -69,7 +70,7 @@ def test_the_files_are_for_everybody_and_the_data_is_not(make_cluster):
 def _dom(folder, url):
     """The page as a browser has it after some seconds of its time."""
     shown = subprocess.run(
-        ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run",
+        [*CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run",
          "--disable-dev-shm-usage", "--disable-background-networking", f"--user-data-dir={folder}",
          "--virtual-time-budget=4000", "--dump-dom", url],
         capture_output=True, text=True, check=False, timeout=120)

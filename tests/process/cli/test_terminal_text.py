@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from support.api import backend, documents
+from support.browser import CHROMIUM
 
 TEXT = "J\u00f6rg \x1b[2J \x9b2J \x7f \u202egpj \u2066\u2028\nforged"
 BLOCK = "first \u202e\nsecond\n"
@@ -59,7 +60,7 @@ def test_escaping_keeps_the_meaning_of_json_and_yaml(node):
 @pytest.mark.timing
 def test_the_dashboard_shows_control_characters_as_escapes(node, tmp_path):
     page = subprocess.run(
-        ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-dev-shm-usage",
+        [*CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-dev-shm-usage",
          "--disable-background-networking", f"--user-data-dir={tmp_path}/browser", "--virtual-time-budget=4000",
          "--dump-dom", f"{node.url}/#kind=backends&open=default/web"],
         capture_output=True, text=True, check=False, timeout=120).stdout

@@ -9,6 +9,7 @@ import pytest
 
 from support import x509
 from support.api import backend, documents, route
+from support.browser import CHROMIUM
 from support.cluster import Cluster
 from support.non_owner import start_sharded
 from support.wait import SLOW
@@ -122,7 +123,7 @@ def test_git_pushes_and_clones(tier, ports, tmp_path):
 @pytest.mark.timing
 @pytest.mark.parametrize("index,scheme,protocol", [(0, "https", "h2"), (1, "https", "h2"), (2, "http", "http/1.1")])
 def test_chromium(ports, scheme, protocol, tmp_path):
-    page = run("chromium", "--headless", *(["--no-sandbox"] if os.geteuid() == 0 else []), "--disable-gpu",
+    page = run(*CHROMIUM, "--headless", *(["--no-sandbox"] if os.geteuid() == 0 else []), "--disable-gpu",
                "--no-first-run", "--disable-dev-shm-usage", "--disable-background-networking",
                "--ignore-certificate-errors", f"--user-data-dir={tmp_path}", "--dump-dom",
                f"--host-resolver-rules=MAP {HOST} 127.0.0.1, MAP * ~NOTFOUND", f"{scheme}://{HOST}:{ports[scheme]}/")

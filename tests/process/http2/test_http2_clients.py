@@ -10,6 +10,7 @@ import time
 import pytest
 
 from support import h2
+from support.browser import CHROMIUM
 from support.edge import Edge
 from support.proxy_driver import OK, quiet_for
 from support.wait import SLOW, until
@@ -106,7 +107,7 @@ def test_chromium_cancels_fetches_while_a_post_waits(edge, tmp_path, rounds, wid
         b"HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: %d\r\n\r\n%s" % (len(page), page))
     edge.serve("page.test", timeouts={"server": "120s"})
     with subprocess.Popen(
-            ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-dev-shm-usage",
+            [*CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-dev-shm-usage",
              "--disable-background-networking", "--ignore-certificate-errors", "--remote-debugging-port=0",
              f"--user-data-dir={tmp_path}/profile", "--host-resolver-rules=MAP page.test 127.0.0.1, MAP * ~NOTFOUND",
              f"https://page.test:{edge.https_port}/page"],

@@ -19,6 +19,7 @@ from websockets.legacy.server import serve
 from support import h2, h3, quic
 from support.api import backend, documents, route
 from support.browser import Browser
+from support.browser import CHROMIUM
 from support.cluster import Cluster
 from support.non_owner import start_sharded
 from support.proxy_driver import OK, Script, Wire
@@ -180,7 +181,7 @@ def test_the_highest_header_count(entry, peer, count, status):
 @pytest.mark.timing
 def test_chromium(tier, entry, tmp_path):
     with subprocess.Popen(
-            ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-dev-shm-usage",
+            [*CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-dev-shm-usage",
              "--disable-background-networking", "--ignore-certificate-errors", "--remote-debugging-port=0",
              f"--user-data-dir={tmp_path}/profile", "--host-resolver-rules=MAP app.test 127.0.0.1, MAP * ~NOTFOUND",
              f"https://app.test:{entry.https_port}/"],

@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from support.api import backend, documents, route
+from support.browser import CHROMIUM
 from support.cluster import Node, make_key
 from support.origin import Origin
 from support.ports import free_port
@@ -80,7 +81,7 @@ def test_chromium_shows_the_page(edge, tmp_path):
     der = base64.b64decode("".join(public.splitlines()[1:-1]))
     pin = base64.b64encode(hashlib.sha256(der).digest()).decode()
     shown = _run(
-        "chromium", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run",
+        *CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run",
         "--disable-dev-shm-usage", "--disable-background-networking",
         f"--user-data-dir={tmp_path}", f"--host-resolver-rules=MAP {NAME} 127.0.0.1",
         f"--ignore-certificate-errors-spki-list={pin}", "--dump-dom", f"https://{NAME}:{port}/",
