@@ -105,6 +105,7 @@ static void translate(struct controller *self)
         ledger_publish_held_hosts(&self->ledger, self->model);
         kube_model_set_nodes(self->model, settings_have_own_proxies(&self->tier),
                              self->tier.lacks_proxy_protocol);
+        kube_model_set_timeouts(self->model, value_at(self->tier.settings, "spec.timeouts"));
     }
     addresses_publish(&self->addresses, self->model);
     kube_set_oldest_version(self->model, self->ledger.oldest_version);

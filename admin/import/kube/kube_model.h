@@ -105,6 +105,9 @@ void kube_model_set_node_addresses(struct kube *kube, json_t *addresses);
 /* has_own_proxies: Settings.trustedProxies exists, and does not come from a ConfigMap. */
 void kube_model_set_nodes(struct kube *kube, bool has_own_proxies, bool lacks_proxy_protocol);
 
+/* Settings.timeouts, or NULL. They take the place of some defaults of Ingresses and GRPCRoutes. */
+void kube_model_set_timeouts(struct kube *kube, const json_t *timeouts);
+
 /* Records Skein's decision on the part "object" of Settings. refusal is NULL on success, and
  * warnings are those of the stored object, or NULL. */
 void kube_model_settings_written(struct kube *kube, const json_t *spec, const char *refusal,

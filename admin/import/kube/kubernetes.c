@@ -196,6 +196,12 @@ static bool index_object(struct source *source)
 {
     struct kube *kube = source->kube;
     const struct known_kind *known = find_kind(source);
+    /* An import has no cluster to ask, so its input may have the Settings of Skein. */
+    if (text_is(source->kind, "Settings") && value_at(source->object, "apiVersion") == NULL) {
+        kube_model_set_timeouts(kube, value_at(source->object, "spec.timeouts"));
+        kube_report(source, KUBE_NOTE, NULL, "only the timeouts are read, to replace defaults");
+        return true;
+    }
     if (known == NULL) {
         index_targets(source, value_at(source->object, "spec.targetRef"));
         index_targets(source, value_at(source->object, "spec.targetRefs"));

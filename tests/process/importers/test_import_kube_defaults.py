@@ -39,6 +39,12 @@ def test_a_quiet_stream_lasts_as_long_on_the_client_side():
         "h2c.gw.test": (LONGEST, LONGEST), "route": ("1h", "1h")}
 
 
+def test_settings_in_the_input_replace_the_default_client_timeout():
+    result = run([ingress("plain", "plain"),
+                  {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"timeouts": {"client": "5s"}}}])
+    assert [spec["timeouts"] for spec in specs(result, "Route") if "to" in spec] == [{"server": "1m", "tunnel": "1m"}]
+
+
 def test_a_quiet_two_way_stream_outlasts_the_client_timeout_of_settings(site):
     """A hand-written Route, whose stream falls silent later, shows that the timeout has passed."""
     server = site.closing(grpc_peers.Server())

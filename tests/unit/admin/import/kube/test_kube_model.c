@@ -223,11 +223,76 @@ static void pods_change_only_their_backend(UNUSED void **state)
     rig_free(&rig);
 }
 
+/* Returns a timeout of the host's Route, or "". */
+static const char *timeout_of(const struct rig *rig, const char *host, const char *name)
+{
+    KUBE_EACH_MEMBER(key, documents, rig->groups)
+    {
+        KUBE_EACH(document, documents)
+        {
+            if (text_at_is(document, "spec.host", host) && value_at(document, "spec.to") != NULL) {
+                return text_at(value_at(document, "spec.timeouts"), name);
+            }
+        }
+    }
+    return "no Route";
+}
+
+#define INGRESS(name, annotations)                                                                 \
+    "{kind: Ingress, metadata: {namespace: a, name: " name ", annotations: {" annotations          \
+    "}}, spec: {ingressClassName: skein, rules: [{host: " name                                     \
+    ", http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: "  \
+    "80}}}}]}}]}}"
+#define GRPC "nginx.ingress.kubernetes.io/backend-protocol: GRPC"
+
+static void timeouts_of_settings_replace_defaults(UNUSED void **state)
+{
+    struct rig rig = rig_new();
+    change(&rig, SERVICE, true);
+    change(&rig, OBJECT("IngressClass", "", "skein", "spec: {controller: skein.dev/ingress}"),
+           true);
+    change(&rig, INGRESS("plain", ""), true);
+    change(&rig, INGRESS("grpc", GRPC), true);
+    change(&rig, INGRESS("own", GRPC ", nginx.ingress.kubernetes.io/proxy-read-timeout: '600'"),
+           true);
+    change(&rig, OBJECT("GatewayClass", "", "skein", "spec: {controllerName: skein.dev/gateway}"),
+           true);
+    change(&rig, GATEWAY("port: 80"), true);
+    change(&rig,
+           OBJECT("GRPCRoute", "a", "g",
+                  "spec: {parentRefs: [{name: edge}], hostnames: [g.test], rules: [{backendRefs: "
+                  "[{name: web, port: 80}]}]}"),
+           true);
+    static const struct {
+        const char *client, *server; /* of Settings */
+        const char *ingress, *annotated, *route_client, *route_server;
+    } steps[] = {
+        {"2h", NULL, "", "", "", "1h"},        {"5s", NULL, "", "10m", "", "1h"},
+        {"2h", "5m", "", "", "", ""},          {NULL, "5m", "1m", "10m", "5m", ""},
+        {NULL, NULL, "1m", "10m", "1h", "1h"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        json_t *timeouts =
+            json_pack("{ss* ss*}", "client", steps[i].client, "server", steps[i].server);
+        kube_model_set_timeouts(rig.model, timeouts);
+        json_decref(timeouts);
+        update(&rig);
+        assert_string_equal(timeout_of(&rig, "plain", "client"), steps[i].ingress);
+        assert_string_equal(timeout_of(&rig, "plain", "server"), "1m");
+        assert_string_equal(timeout_of(&rig, "grpc", "client"), steps[i].ingress);
+        assert_string_equal(timeout_of(&rig, "own", "client"), steps[i].annotated);
+        assert_string_equal(timeout_of(&rig, "g.test", "client"), steps[i].route_client);
+        assert_string_equal(timeout_of(&rig, "g.test", "server"), steps[i].route_server);
+    }
+    rig_free(&rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(any_history_equals_a_fresh_start),
         cmocka_unit_test(pods_change_only_their_backend),
+        cmocka_unit_test(timeouts_of_settings_replace_defaults),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
