@@ -25,7 +25,6 @@ enum { PATH_BYTES_MAX = 16 * 1024 }; /* more than a node accepts, so it refuses 
 
 #define OPTIONS_ACK    (OPTION_ACK | OPTION_ACK_TIMEOUT | OPTION_WAIT)
 #define OPTIONS_WRITE  (OPTION_DRY_RUN | OPTIONS_ACK | OPTION_OUTPUT | OPTION_STRICT | OPTION_YES)
-#define OPTIONS_GUARD  (OPTION_GUARD | OPTION_DETACH | OPTION_REFUSALS)
 #define OPTIONS_FILES  (OPTION_FILE | OPTION_IN_PARTS | OPTION_RECURSIVE | OPTION_CHECK_VERSIONS)
 #define OPTIONS_PRUNE  (OPTION_PRUNE | OPTION_ADOPT | OPTION_SELECTOR | OPTION_NAMESPACE)
 #define OPTIONS_CREATE (OPTIONS_WRITE | OPTION_NAMESPACE | OPTION_FORCE)
@@ -650,9 +649,16 @@ void cli_put_write_query(const struct cli *cli, struct buf *path)
             cli_put_parameter(path, "ackTimeout", duration_format(cli->args.ack_timeout_ms, text));
         }
     }
+    cli_put_guard_query(cli, path);
+}
+
+void cli_put_guard_query(const struct cli *cli, struct buf *path)
+{
     cli_put_parameter(path, "guard", cli->args.guard);
     cli_put_parameter(path, "allowRefusals",
                       (cli->args.given & OPTION_REFUSALS) != 0 ? "true" : NULL);
+    cli_put_parameter(path, "undoProtection",
+                      (cli->args.given & OPTION_UNDO_PROTECTION) != 0 ? "true" : NULL);
 }
 
 void cli_puts(struct cli *cli, const struct buf *text)

@@ -272,6 +272,7 @@ size_t cli_warn_missing_nodes(struct cli *cli, const json_t *response, const jso
 
 /* --dry-run, --ack and --wait behind the path of a write. */
 void cli_put_write_query(const struct cli *cli, struct buf *path);
+void cli_put_guard_query(const struct cli *cli, struct buf *path); /* a part of that query */
 
 /* Fewer nodes confirmed than --ack asked for: it is written, but whoever asked wants to know. Also
  * follows the guard of the write. An exit code. */

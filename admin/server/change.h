@@ -76,6 +76,7 @@ static inline bool admin_changes_only_delete(const struct admin_change *changes,
 struct admin_guard {
     uint64_t duration_ms; /* 0: none */
     bool allows_refusals;
+    bool undoes_protection;
     const char *user;
     const char *namespace_; /* of the user's token, or "" */
     json_t *result;         /* set by the node: the guard as the API shows it; json_decref */
@@ -162,6 +163,8 @@ struct admin_prediction {
     const json_t *changed_routes; /* ids of Routes that changed since the last slice, or NULL */
     struct admin_slices *paused;  /* see admin_ops.reserve; NULL: a slice never pauses */
     uint64_t end_ns;              /* of time_mono_ns: when the slice pauses */
+    bool is_undo; /* of a guard: report only lost protection, including earlier credentials */
+    bool ignores_addresses; /* a port may open on further addresses */
 };
 
 struct admin_staging {

@@ -175,7 +175,10 @@ parameters:
     description: Watch the affected routes for this long, from 5s to 24h, and roll back if errors rise.
     schema: {type: string}
   allowRefusals:
-    description: With guard, keep the change even if it makes Skein refuse the traffic of a route.
+    description: With guard, keep the change even if the traffic of a route no longer reaches it.
+    schema: {type: boolean}
+  undoProtection:
+    description: With guard, let a rollback remove protection, and also roll back if access rules refuse nearly all clients. Excludes allowRefusals.
     schema: {type: boolean}
   prune:
     description: Also delete the objects that match selector and are not in the manifest.

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #define WRITE_PARAMS "ack wait ackTimeout dryRun strict pretty"
-#define GUARD_PARAMS "guard allowRefusals " WRITE_PARAMS
+#define GUARD_PARAMS "guard allowRefusals undoProtection " WRITE_PARAMS
 #define LIST_PARAMS  "selector search backend sort troubled unadmitted limit continue pretty"
 
 const struct route routes[] = {

@@ -71,6 +71,19 @@ uint64_t proxy_unrouted(const struct proxy *proxy)
     return sum;
 }
 
+uint64_t proxy_unrouted_denials(const struct proxy *proxy)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < proxy->worker_count; i++) {
+        const struct stats *stats = &proxy->workers[i]->stats;
+        sum += counter_read(&stats->values[STAT_PEER_DENIED]) +
+               counter_read(&stats->values[STAT_CLIENT_LIMITED]) +
+               counter_read(&stats->values[STAT_CLIENT_DENIED]) +
+               counter_read(&stats->refused_certificates);
+    }
+    return sum;
+}
+
 void proxy_collect_flows(struct proxy *proxy, const struct proxy_flow_visitor *visitor)
 {
     for (size_t worker = 0; worker < proxy->worker_count; worker++) {

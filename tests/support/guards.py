@@ -1,10 +1,31 @@
 """Starts guarded writes and waits for their end."""
 
+import contextlib
 import random
+import threading
 from collections.abc import Callable
 from typing import Any
 
 from support.wait import until
+
+
+class Repeater(threading.Thread):
+    """Calls a function until it is closed, and ignores the given errors."""
+
+    def __init__(self, call: Callable[[], Any], errors: tuple[type[Exception], ...] = (OSError,)) -> None:
+        super().__init__()
+        self.call, self.errors, self.sent, self.pause, self.done = call, errors, 0, 0.125, threading.Event()
+        self.start()
+
+    def run(self) -> None:
+        while not self.done.wait(self.pause):
+            with contextlib.suppress(*self.errors):
+                self.call()
+            self.sent += 1
+
+    def close(self) -> None:
+        self.done.set()
+        self.join()
 
 
 def guarded(node: Any, objects: list[Any], duration: str, query: str = "", ack: str | None = "all") -> Any:

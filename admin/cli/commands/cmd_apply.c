@@ -144,9 +144,7 @@ static int post_apply(struct cli *cli, const char *content_type, const char *tex
     cli_put_parameter(&path, "delete", cli_is_deletion(cli) ? "true" : NULL);
     if (dry_run) {
         cli_put_parameter(&path, "dryRun", is_diff ? NULL : "true");
-        cli_put_parameter(&path, "guard", cli->args.guard);
-        cli_put_parameter(&path, "allowRefusals",
-                          (cli->args.given & OPTION_REFUSALS) != 0 ? "true" : NULL);
+        cli_put_guard_query(cli, &path);
     } else {
         cli_put_write_query(cli, &path);
     }
@@ -259,6 +257,11 @@ static int need_file(struct cli *cli, const char *command)
     }
     if ((given & (OPTION_GUARD | OPTION_REFUSALS)) == OPTION_REFUSALS) {
         return cli_fail(cli, CLI_USAGE, "--allow-refusals needs --guard");
+    }
+    if ((given & OPTION_UNDO_PROTECTION) != 0 &&
+        (given & (OPTION_GUARD | OPTION_REFUSALS)) != OPTION_GUARD) {
+        return cli_fail(cli, CLI_USAGE,
+                        "--undo-protection needs --guard, and excludes --allow-refusals");
     }
     if ((given & OPTION_GUARD) != 0 ? (given & OPTION_IN_PARTS) != 0
                                     : (given & OPTION_DETACH) != 0) {

@@ -268,8 +268,8 @@ static int check_options(struct cli *cli, const char *verb, uint64_t *ret_timeou
     if (strcmp(verb, "drain") == 0) {
         accepted |= OPTION_FORCE | OPTION_REASON | OPTION_TIMEOUT;
     } else if (strcmp(verb, "undrain") != 0) {
-        accepted |= OPTION_DRY_RUN | OPTION_STRICT | OPTION_YES | OPTION_GUARD | OPTION_DETACH |
-                    OPTION_REFUSALS | (strcmp(verb, "add") == 0 ? OPTION_WEIGHT | OPTION_ZONE : 0);
+        accepted |= OPTION_DRY_RUN | OPTION_STRICT | OPTION_YES | OPTIONS_GUARD |
+                    (strcmp(verb, "add") == 0 ? OPTION_WEIGHT | OPTION_ZONE : 0);
     }
     const char *wrong = args_option(args->given & ~accepted, 0);
     struct err_info err = {0};

@@ -45,6 +45,10 @@ static void print_start(struct cli *cli, const json_t *guard)
                   text_at(guard, "until"));
     json_t *current = poll_guard(cli, text_at(guard, "id"));
     cli_print_texts(cli->err, "note: after a rollback, ", value_at(current, "rollbackWarnings"));
+    if (json_array_size(value_at(current, "rollbackWarnings")) > 0 &&
+        (cli->args.given & (OPTION_GUARD | OPTION_UNDO_PROTECTION)) == OPTION_GUARD) {
+        (void)fputs("note: a guard removes protection only with --undo-protection\n", cli->err);
+    }
     json_decref(current);
     (void)fflush(cli->err);
 }

@@ -10,6 +10,15 @@
 
 enum { GUARD_MIN_MS = 5000, GUARD_MAX_MS = 24 * 3600 * 1000 };
 
+static int read_option(struct write *write, const char *name, bool *ret_value)
+{
+    int rc = query_bool(&write->call->query, name, ret_value, &write->err);
+    if (rc == RC_OK && *ret_value && write->guard.duration_ms == 0) {
+        return err_set(&write->err, RC_INVALID, "%s: needs the parameter guard", name);
+    }
+    return rc;
+}
+
 int write_read_guard(struct write *write)
 {
     const char *text = query_find(&write->call->query, "guard");
@@ -21,10 +30,16 @@ int write_read_guard(struct write *write)
         return err_set(&write->err, RC_INVALID,
                        "guard: expected a duration from 5s to 24h, such as 2m");
     }
-    int rc = query_bool(&write->call->query, "allowRefusals", &guard->allows_refusals, &write->err);
-    return rc == RC_OK && guard->allows_refusals && text == NULL
-               ? err_set(&write->err, RC_INVALID, "allowRefusals: needs the parameter guard")
-               : rc;
+    int rc = read_option(write, "allowRefusals", &guard->allows_refusals);
+    if (rc == RC_OK) {
+        rc = read_option(write, "undoProtection", &guard->undoes_protection);
+    }
+    if (rc == RC_OK && guard->allows_refusals && guard->undoes_protection) {
+        return err_set(
+            &write->err, RC_INVALID,
+            "undoProtection: excludes allowRefusals, which keeps a change that refuses clients");
+    }
+    return rc;
 }
 
 int write_commit_guarded(struct write *write, admin_done done)

@@ -10,10 +10,17 @@
 
 /*
  * Tables of guard counts. Between nodes, a row is [expected, waiting, cause, WINDOW...,
- * expected_good], and a window is [requests, SIGNAL...].
+ * expected_good, ACTIVITY...], and a window is [requests, SIGNAL...].
  */
 
-enum { ROW_EXPECTED, ROW_WAITING, ROW_CAUSE, ROW_WINDOWS, ROW_GOOD = ROW_WINDOWS + GUARD_WINDOWS };
+enum {
+    ROW_EXPECTED,
+    ROW_WAITING,
+    ROW_CAUSE,
+    ROW_WINDOWS,
+    ROW_GOOD = ROW_WINDOWS + GUARD_WINDOWS,
+    ROW_ACTIVE
+};
 
 struct guard_counts *guard_counts_get(struct guard_counts **table, const char *key, size_t len)
 {
@@ -60,6 +67,9 @@ void guard_counts_add(struct guard_counts *sum, const struct guard_counts *part)
     for (size_t i = 0; i < GUARD_WINDOWS; i++) {
         guard_sample_add(&sum->windows[i], &part->windows[i]);
     }
+    for (size_t i = 0; i < GUARD_ACTIVITIES; i++) {
+        sum->active[i] = MAX(sum->active[i], part->active[i]);
+    }
     sum->expected += part->expected;
     sum->expected_good += part->expected_good;
     sum->waiting += part->waiting;
@@ -99,6 +109,9 @@ json_t *guard_counts_encode(struct guard_counts **table, size_t bytes)
                                                         rounded(sample->bad[GUARD_DENIED])));
         }
         (void)json_array_append_new(item, json_integer(rounded(row->expected_good)));
+        for (size_t i = 0; i < GUARD_ACTIVITIES; i++) {
+            (void)json_array_append_new(item, json_integer(rounded(row->active[i])));
+        }
         used += strlen(row->key) + 6 + json_dumpb(item, NULL, 0, JSON_COMPACT);
         if (used > bytes) {
             json_decref(item);
@@ -136,6 +149,9 @@ void guard_counts_merge(struct guard_counts **table, json_t *rows, enum guard_wi
         row->expected += count_at(item, ROW_EXPECTED);
         row->expected_good += count_at(item, ROW_GOOD);
         row->waiting += count_at(item, ROW_WAITING);
+        for (size_t i = 0; i < GUARD_ACTIVITIES; i++) {
+            row->active[i] = MAX(row->active[i], count_at(item, ROW_ACTIVE + i));
+        }
         if (row->cause == NULL && cause[0] != '\0') {
             row->cause = mem_strdup(cause);
         }
@@ -150,11 +166,12 @@ enum {
     JUST_BEFORE_TICKS = 5,
     IDLE_TICKS = 3,
     WAITING_TICKS = 35,
+    SETTLING_TICKS = 3, /* a UDP flow reports its bytes up to two seconds late */
 };
 
 void guard_unrouted_tick(struct guard_unrouted *unrouted, const struct meter *meter, uint64_t total)
 {
-    unrouted->seconds[(meter->tick - 1) % METER_SECONDS] = (double)(total - unrouted->total);
+    unrouted->seconds[(meter->tick - 1) % METER_SECONDS] = (double)total - (double)unrouted->total;
     unrouted->total = total;
 }
 
@@ -169,8 +186,9 @@ static struct guard_sample sample_of(const struct series *flow, const json_t *sc
     double aborted = MAX(errors - (double)sum.values[FLOW_CLASS + 5], 0.0);
     double abandoned = MAX((double)sum.values[FLOW_CLASS] - aborted, 0.0);
     double client_errors = (double)sum.values[FLOW_CLASS + 4];
-    double unserved =
-        json_is_true(value_at(scope, "refusals")) ? 0 : (double)sum.values[FLOW_UNSERVED];
+    double unserved = guard_scope_mode(scope) == GUARD_MODE_ALLOW_REFUSALS
+                          ? 0
+                          : (double)sum.values[FLOW_UNSERVED];
     double rejected = has_endpoint ? client_errors : unserved;
     double dropped = (double)sum.values[FLOW_DROPPED];
     /* Connections have no class. One that ends without a Backend or an error was refused. */
@@ -184,6 +202,34 @@ static struct guard_sample sample_of(const struct series *flow, const json_t *sc
         {[GUARD_ERRORS] = errors + (double)sum.values[FLOW_GRPC_FAILED],
          [GUARD_REJECTED] = abandoned + rejected + (double)sum.values[FLOW_GRPC_REJECTED],
          [GUARD_DENIED] = client_errors - rejected + MAX(closed, 0.0) + dropped}};
+}
+
+static bool is_of_kind(const char *key, const char *kind)
+{
+    return strncmp(key + flow_key_prefix(key, 1), kind, strlen(kind)) == 0;
+}
+
+/* Counts one tick in the activity `sent`, and in the one that follows it. */
+static void count_activity(struct guard_counts *row, const struct series *flow, uint64_t tick,
+                           enum guard_activity sent)
+{
+    const struct flow_counts sum = meter_sum_recent(flow->slots, tick, tick + 1);
+    uint64_t in = sum.values[FLOW_BYTES_IN];
+    uint64_t out = sum.values[FLOW_BYTES_OUT];
+    if (!is_of_kind(flow->key, "\tUdpRoute\t")) { /* a UDP flow ends long after its last datagram */
+        in += sum.values[FLOW_REQUESTS];
+    }
+    for (size_t i = 1; i < FLOW_CLASSES; i++) {
+        out += sum.values[FLOW_CLASS + i];
+    }
+    row->active[sent] += in > 0;
+    row->active[sent + 1] += out > 0;
+}
+
+static bool has_settled(const struct guard_meter *counts, const struct guard_counts *row,
+                        uint64_t tick)
+{
+    return tick > MAX(counts->change_tick, row->first_tick) + SETTLING_TICKS;
 }
 
 /* NULL: the table has no room for the flow's target. */
@@ -219,6 +265,9 @@ static void take_baseline(struct guard_meter *counts, const struct meter *meter,
             const struct guard_sample second = sample_of(flow, scope, end - i - 1, end - i);
             row->steady[i] += second.requests;
             row->steady_good[i] += guard_sample_good(&second);
+        }
+        for (uint64_t tick = end - JUST_BEFORE_TICKS; tick <= end; tick++) {
+            count_activity(row, flow, tick, GUARD_SENT_BEFORE);
         }
     }
     struct guard_counts *row = guard_counts_get(&counts->table, "", 0);
@@ -289,6 +338,7 @@ void guard_meter_tick(struct guard_meter *counts, const struct meter *meter,
         for (struct guard_counts *row = counts->table; row != NULL; row = row->hh.next) {
             if (tick >= row->first_tick) {
                 begin_second(row);
+                row->active[GUARD_WATCHED] += has_settled(counts, row, tick);
             }
         }
         for (const struct series *flow = meter->flows.items; flow != NULL; flow = flow->hh.next) {
@@ -296,6 +346,9 @@ void guard_meter_tick(struct guard_meter *counts, const struct meter *meter,
             struct guard_counts *row = counts_here ? row_of(counts, flow) : NULL;
             if (row != NULL && tick >= row->first_tick) {
                 count_flow(row, flow, scope, tick);
+            }
+            if (row != NULL && has_settled(counts, row, tick)) {
+                count_activity(row, flow, tick, GUARD_SENT);
             }
         }
         guard_counts_get(&counts->table, "", 0)->windows[GUARD_AFTER].requests +=
@@ -314,6 +367,7 @@ void guard_meter_restart(struct guard_meter *counts, const struct meter *meter, 
         }
         row->expected = 0;
         row->expected_good = 0;
+        row->active[GUARD_SENT] = row->active[GUARD_RECEIVED] = row->active[GUARD_WATCHED] = 0;
         row->first_tick = meter->tick + 1;
     }
 }
@@ -332,6 +386,20 @@ static json_t *responding_backends(const struct meter *meter)
     return backends;
 }
 
+static bool has_connections(const struct routing *routing, const char *key)
+{
+    char *id = mem_strndup(key, flow_key_prefix(key, 1));
+    const struct tcp_route *route = tcp_route_find(routing, kind_by_name("TcpRoute"), id);
+    mem_free(id);
+    for (size_t i = 0; route != NULL && i < route->target_count; i++) {
+        const struct pool *pool = route->pools[i];
+        if (pool != NULL && pool->backend != NULL && backend_in_flight(pool->backend) > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void guard_meter_find_waiting(struct guard_meter *counts, const struct meter *meter,
                               const struct routing *routing)
 {
@@ -340,10 +408,16 @@ void guard_meter_find_waiting(struct guard_meter *counts, const struct meter *me
         size_t len = flow_key_prefix(row->key, 1);
         const struct route *route = NULL;
         row->waiting = 0;
+        /* An open connection reports its bytes late, so it counts only if few others have ended. */
+        if (row->windows[GUARD_AFTER].requests * 2 < row->expected &&
+            row->active[GUARD_WATCHED] > 0 && row->active[GUARD_RECEIVED] == 0 &&
+            is_of_kind(row->key, "\tTcpRoute\t")) {
+            row->active[GUARD_SENT] += has_connections(routing, row->key);
+        }
         /* A TCP connection is in flight for as long as it lasts. */
         if (row->windows[GUARD_AFTER].requests * 2 < row->expected &&
             meter->tick < counts->change_tick + WAITING_TICKS &&
-            strncmp(row->key + len, "\tRoute\t", strlen("\tRoute\t")) == 0) {
+            is_of_kind(row->key, "\tRoute\t")) {
             HASH_FIND(hh, routing->routes, row->key, (unsigned)len, route);
         }
         for (size_t i = 0; route != NULL && i < route->target_count; i++) {

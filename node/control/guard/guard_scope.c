@@ -17,12 +17,14 @@
 
 #include <stdio.h>
 
+enum { MOVED_ROUTES_MAX = 2048 }; /* of Listeners and Backends, which a scope names */
+
 struct builder {
     const struct routing *routing;
     const struct objects *objects;
     const char *namespace_;
     json_t *scope;
-    json_t *backends; /* the ids of changed ones */
+    json_t *backends; /* the id of each changed one -> whether it loses an endpoint address */
     json_t *hosts;    /* that may get requests which went to a changed route */
 };
 
@@ -35,6 +37,82 @@ static json_t *spec_json(const void *message)
 {
     const struct object_message *object = message;
     return object != NULL && object->spec != NULL ? message_to_json(object->spec) : NULL;
+}
+
+static bool has_same(const json_t *before, const json_t *after, const char *field)
+{
+    const json_t *old = json_object_get(before, field);
+    const json_t *next = json_object_get(after, field);
+    return old == next || json_equal(old, next);
+}
+
+/* ---- addresses ---- */
+
+/* The kind NULL stands for all routes. */
+static void add_move(struct builder *builder, const struct kind *kind, const char *id,
+                     enum guard_move move)
+{
+    json_t *moved = value_at(builder->scope, "moved");
+    char *key = kind != NULL ? mem_printf("%s\t%s", id, kind->name) : mem_strdup("");
+    (void)json_object_set_new(moved, key,
+                              json_integer(json_integer_value(json_object_get(moved, key)) | move));
+    mem_free(key);
+}
+
+/* An empty list stands for the node's own addresses. */
+static bool keeps_addresses(const json_t *before, const json_t *after)
+{
+    bool keeps = json_array_size(before) > 0 || json_array_size(after) == 0;
+    for (size_t i = 0; keeps && i < json_array_size(before); i++) {
+        keeps = false;
+        for (size_t at = 0; at < json_array_size(after); at++) {
+            keeps |= json_equal(json_array_get(before, i), json_array_get(after, at));
+        }
+    }
+    return keeps;
+}
+
+/* Whether the change is an edit that takes a port or an IP address from its object. */
+static bool edits_address(const struct builder *builder, const struct admin_change *change)
+{
+    const struct object *stored = objects_find(builder->objects, change->kind, change->id);
+    if (stored == NULL || change->message == NULL) {
+        return false;
+    }
+    json_t *before = spec_json(stored->message);
+    json_t *after = spec_json(change->message);
+    bool edits = !has_same(before, after, "port") || !has_same(before, after, "address") ||
+                 !has_same(before, after, "interface") || !has_same(before, after, "mode") ||
+                 !keeps_addresses(value_at(before, "addresses"), value_at(after, "addresses"));
+    json_decref(before);
+    json_decref(after);
+    return edits;
+}
+
+static void add_moved_listener(struct builder *builder, const char *name)
+{
+    const struct route_table *table = table_find(builder->routing, name);
+    for (const struct host *host = builder->routing->hosts; table != NULL && host != NULL;
+         host = host->hh.next) {
+        for (const struct route *at = host->routes; host->table == table && at != NULL;
+             at = at->next) {
+            if (json_object_size(value_at(builder->scope, "moved")) >= MOVED_ROUTES_MAX) {
+                add_move(builder, NULL, NULL, GUARD_MOVE_PORT);
+                return;
+            }
+            add_move(builder, kind_by_name("Route"), at->id, GUARD_MOVE_PORT);
+        }
+    }
+}
+
+static void add_moved_endpoints(struct builder *builder, const struct kind *kind, const char *id,
+                                struct pool *const *pools, size_t count)
+{
+    for (size_t i = 0; i < count && flow_in_namespace(id, builder->namespace_); i++) {
+        if (pools[i] != NULL && json_is_true(json_object_get(builder->backends, pools[i]->name))) {
+            add_move(builder, kind, id, GUARD_MOVE_ENDPOINT);
+        }
+    }
 }
 
 /* ---- targets ---- */
@@ -104,9 +182,7 @@ static bool matches_the_same(const json_t *before, const json_t *after)
                                          "match", "pathForm", "priority", "listeners"};
     bool same = after != NULL;
     for (size_t i = 0; same && i < ARRAY_LEN(fields); i++) {
-        const json_t *old = json_object_get(before, fields[i]);
-        const json_t *next = json_object_get(after, fields[i]);
-        same = old == next || json_equal(old, next);
+        same = has_same(before, after, fields[i]);
     }
     return same;
 }
@@ -132,8 +208,18 @@ static void add_changed_route(struct builder *builder, const struct admin_change
     char *key = mem_printf("%s\t%s", change->id, change->kind->name);
     (void)json_object_set_new(value_at(builder->scope, "routes"), key, json_true());
     add_targets(builder, key, before, after);
+    bool is_edit = before != NULL && after != NULL;
     if (change->kind->descriptor == &skein__route__descriptor && !matches_the_same(before, after)) {
         add_hosts(builder, change->id);
+        if (is_edit) {
+            add_move(builder, change->kind, change->id, GUARD_MOVE_MATCH);
+        }
+    }
+    if (kind_is_port_route(change->kind) && edits_address(builder, change)) {
+        add_move(builder, change->kind, change->id, GUARD_MOVE_PORT);
+    }
+    if (kind_is_port_route(change->kind) && is_edit && !has_same(before, after, "to")) {
+        add_move(builder, change->kind, change->id, GUARD_MOVE_ENDPOINT);
     }
     mem_free(key);
     json_decref(before);
@@ -178,9 +264,14 @@ static void add_route_entry(struct builder *builder, const struct route *route, 
     add_affected_route(builder, kind_by_name("Route"), route->id, route->target_count, by_backend);
 }
 
-static bool add_backend_user(void *builder, const struct route *route)
+static bool add_backend_user(void *arg, const struct route *route)
 {
+    struct builder *builder = arg;
     add_route_entry(builder, route, true);
+    if (json_object_size(value_at(builder->scope, "moved")) < MOVED_ROUTES_MAX) {
+        add_moved_endpoints(builder, kind_by_name("Route"), route->id, route->pools,
+                            route->target_count);
+    }
     return true;
 }
 
@@ -216,6 +307,8 @@ static void add_affected_routes(struct builder *builder)
         if (uses_changed_backend(builder, route->pools, route->pool_count)) {
             add_affected_route(builder, route->object->kind, route->object->id, route->target_count,
                                true);
+            add_moved_endpoints(builder, route->object->kind, route->object->id, route->pools,
+                                route->target_count);
         }
     }
 }
@@ -241,21 +334,32 @@ static bool reaches_other_namespaces(const struct builder *builder,
     return list == NULL;
 }
 
+static void add_backend(struct builder *builder, const char *id, bool loses_address)
+{
+    loses_address |= json_is_true(json_object_get(builder->backends, id));
+    (void)json_object_set_new(builder->backends, id, json_boolean(loses_address));
+}
+
 static void add_other_change(struct builder *builder, const struct admin_change *change)
 {
     const ProtobufCMessageDescriptor *type = change->kind->descriptor;
     char backend[OBJECT_ID_MAX + 1];
     if (kind_is_backend(change->kind)) {
-        (void)json_object_set_new(builder->backends, change->id, json_true());
+        add_backend(builder, change->id, false);
     } else if (kind_is_endpoint(change->kind) || type == &skein__endpoint_drain__descriptor) {
-        (void)json_object_set_new(builder->backends, endpoint_backend_id(change->id, backend),
-                                  json_true());
+        add_backend(builder, endpoint_backend_id(change->id, backend),
+                    kind_is_endpoint(change->kind) && change->message == NULL);
     } else if ((change->kind->namespaced && !reaches_other_namespaces(builder, change)) ||
                type == &skein__namespace__descriptor) {
         (void)json_object_setn_new(value_at(builder->scope, "namespaces"), change->id,
                                    strcspn(change->id, "/"), json_true());
     } else {
         (void)json_object_set_new(builder->scope, "all", json_true());
+    }
+    if (type == &skein__listener__descriptor && edits_address(builder, change)) {
+        add_moved_listener(builder, change->id);
+    } else if (type == &skein__virtual_address__descriptor && edits_address(builder, change)) {
+        add_move(builder, NULL, NULL, GUARD_MOVE_PORT);
     }
 }
 
@@ -266,7 +370,7 @@ json_t *guard_scope_make(const struct routing *routing, const struct objects *ob
         .routing = routing,
         .objects = objects,
         .namespace_ = namespace_,
-        .scope = json_pack("{s:{},s:{},s:{}}", "routes", "targets", "namespaces"),
+        .scope = json_pack("{s:{},s:{},s:{},s:{}}", "routes", "targets", "namespaces", "moved"),
         .backends = json_object(),
         .hosts = json_object(),
     };
@@ -286,7 +390,29 @@ json_t *guard_scope_make(const struct routing *routing, const struct objects *ob
     return builder.scope;
 }
 
+void guard_scope_set_mode(json_t *scope, enum guard_mode mode)
+{
+    (void)json_object_set_new(scope, "mode", json_integer(mode));
+    (void)json_object_set_new(scope, "refusals", json_boolean(mode != GUARD_MODE_UNDO_PROTECTION));
+}
+
 /* ---- lookups ---- */
+
+enum guard_mode guard_scope_mode(const json_t *scope)
+{
+    const json_t *mode = json_object_get(scope, "mode");
+    if (mode == NULL && json_is_true(json_object_get(scope, "refusals"))) {
+        return GUARD_MODE_ALLOW_REFUSALS;
+    }
+    return (enum guard_mode)json_integer_value(mode);
+}
+
+bool guard_scope_moves(const json_t *scope, const char *key, enum guard_move move)
+{
+    const json_t *moved = json_object_get(scope, "moved");
+    json_int_t own = json_integer_value(json_object_getn(moved, key, flow_key_prefix(key, 2)));
+    return ((own | json_integer_value(json_object_get(moved, ""))) & move) != 0;
+}
 
 bool guard_scope_covers(const json_t *scope, const char *key)
 {

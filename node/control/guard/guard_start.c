@@ -192,6 +192,14 @@ static int add_rows(const struct guards *guards, Skein__Rows__GuardUndo *undo, j
     return RC_OK;
 }
 
+static enum guard_mode mode_of(const struct admin_guard *request)
+{
+    if (request->undoes_protection) {
+        return GUARD_MODE_UNDO_PROTECTION;
+    }
+    return request->allows_refusals ? GUARD_MODE_ALLOW_REFUSALS : GUARD_MODE_DEFAULT;
+}
+
 /* Adds the rows that start a guard, which must be the last ones of the write, and sets
  * request->result. Does neither if only Tokens change. */
 static MUST_CHECK int guards_start(struct guards *guards, const struct admin_change *changes,
@@ -209,7 +217,7 @@ static MUST_CHECK int guards_start(struct guards *guards, const struct admin_cha
     if (rc == RC_OK && undo->n_objects > 0) {
         json_t *scope = guard_scope_make(guards->control->routing, guards->control->objects,
                                          changes, count, request->namespace_);
-        (void)json_object_set_new(scope, "refusals", json_boolean(request->allows_refusals));
+        guard_scope_set_mode(scope, mode_of(request));
         rc = add_rows(guards, undo, scope, request, rows, err);
         json_decref(scope);
     }

@@ -20,7 +20,11 @@ enum {
     SILENCE_MIN_S = 5,
     SILENCE_MAX_S = 30,  /* later, a drop in traffic says nothing about the change */
     LOCKOUT_MAX_S = 120, /* later, only a route without any success counts as locked out */
+    ACTIVE_MIN_S = 2,    /* with traffic, for it to count as steady */
+    QUIET_MIN_S = 3,     /* without traffic, for it to count as stopped */
 };
+
+#define PORT_TEXT "the traffic stopped when the address or port changed"
 
 static const struct {
     double margin;  /* the smallest rise that counts */
@@ -39,7 +43,9 @@ struct evaluation {
     double unrouted;    /* requests that reached no route, beyond the usual ones */
     double gained;      /* requests that watched routes have beyond their usual ones */
     double gained_good; /* successes of routes that had none, and may have taken them over */
-    bool allows_refusals;
+    double denied;      /* requests that watched routes deny beyond their usual ones */
+    bool has_new_port;  /* a watched TcpRoute or UdpRoute has traffic, and had none before */
+    enum guard_mode mode;
     const char *route; /* the key of the route that is being examined */
     struct guard_verdict *verdict;
 };
@@ -172,7 +178,7 @@ static void check_silence(struct evaluation *evaluation, const char *subject,
 {
     double finished = route->windows[GUARD_AFTER].requests;
     double missing = route->expected - finished - evaluation->gained;
-    bool is_unrouted = !evaluation->allows_refusals &&
+    bool is_unrouted = evaluation->mode != GUARD_MODE_ALLOW_REFUSALS &&
                        missing >= MAX(route->expected / 5, (double)MISSING_MIN) &&
                        evaluation->unrouted >= missing / 2;
     bool hangs = finished < route->expected / 5 && route->waiting > 0;
@@ -197,7 +203,7 @@ static void check_lockout(struct evaluation *evaluation, const char *subject,
     const double shares[] = {[GUARD_AFTER] = 1,
                              [GUARD_RECENT] = (1 - pow(GUARD_RECENT_DECAY, seconds)) /
                                               (1 - GUARD_RECENT_DECAY) / seconds};
-    if (evaluation->allows_refusals ||
+    if (evaluation->mode != GUARD_MODE_UNDO_PROTECTION ||
         (seconds > LOCKOUT_MAX_S && guard_sample_good(&route->windows[GUARD_AFTER]) > 0)) {
         return;
     }
@@ -213,9 +219,74 @@ static void check_lockout(struct evaluation *evaluation, const char *subject,
             (void)snprintf(evaluation->verdict->evidence, GUARD_EVIDENCE_MAX,
                            "%s: Skein refused %.0f of %.0f requests or connections, and %.0f "
                            "succeeded where at least %.0f were expected. If that is intended, "
-                           "repeat the write with --allow-refusals (API: allowRefusals=true).",
+                           "repeat the write without --undo-protection (API: undoProtection).",
                            subject, sample->bad[GUARD_DENIED], sample->requests, good, expected);
         }
+    }
+}
+
+static bool is_udp(const char *key)
+{
+    return strstr(key, "\tUdpRoute\t") != NULL;
+}
+
+static bool has_stopped(const struct guard_counts *route, enum guard_activity before,
+                        enum guard_activity after)
+{
+    return route->active[before] >= ACTIVE_MIN_S && route->active[after] == 0 &&
+           route->active[GUARD_WATCHED] >= QUIET_MIN_S &&
+           route->windows[GUARD_AFTER].bad[GUARD_DENIED] == 0;
+}
+
+/* Some connections end after their port has closed, so a few requests are allowed at first. */
+static bool has_lost_requests(const struct guard_counts *route)
+{
+    return (route->active[GUARD_WATCHED] < SILENCE_MAX_S || route->active[GUARD_SENT] == 0) &&
+           route->expected >= MISSING_MIN &&
+           route->windows[GUARD_AFTER].requests <= route->expected / 10;
+}
+
+static void report_stop(struct evaluation *evaluation, const char *subject, enum guard_move move,
+                        const char *text)
+{
+    if (evaluation->mode == GUARD_MODE_ALLOW_REFUSALS || evaluation->seconds < SILENCE_MIN_S ||
+        evaluation->seconds > LOCKOUT_MAX_S ||
+        (move == GUARD_MOVE_PORT && evaluation->has_new_port)) {
+        return;
+    }
+    evaluation->verdict->is_unreachable |= move == GUARD_MOVE_PORT;
+    if (report(evaluation, true)) {
+        evaluation->verdict->is_silence = true;
+        (void)snprintf(
+            evaluation->verdict->evidence, GUARD_EVIDENCE_MAX,
+            "%s: %s. If that is intended, write with --allow-refusals (API: allowRefusals=true).",
+            subject, text);
+    }
+}
+
+/* The clients of a closed port leave no trace, so after an edit of that address silence is evidence
+ * enough. The requests of another host or path, or for another endpoint, must still arrive. */
+static void check_moves(struct evaluation *evaluation, const char *subject,
+                        const struct guard_counts *route)
+{
+    const char *key = evaluation->route;
+    if (guard_scope_moves(evaluation->scope, key, GUARD_MOVE_PORT) &&
+        (is_udp(key) ? has_stopped(route, GUARD_SENT_BEFORE, GUARD_SENT)
+                     : has_lost_requests(route))) {
+        report_stop(evaluation, subject, GUARD_MOVE_PORT, PORT_TEXT);
+    }
+    if (guard_scope_moves(evaluation->scope, key, GUARD_MOVE_MATCH) && has_lost_requests(route) &&
+        evaluation->denied >= route->expected / 2 &&
+        route->expected_good - evaluation->gained_good >= route->expected / 2) {
+        report_stop(evaluation, subject, GUARD_MOVE_MATCH,
+                    "its requests no longer match, and another route refuses them");
+    }
+    if (guard_scope_moves(evaluation->scope, key, GUARD_MOVE_ENDPOINT) &&
+        has_stopped(route, GUARD_RECEIVED_BEFORE, GUARD_RECEIVED) &&
+        route->active[GUARD_SENT] >= ACTIVE_MIN_S &&
+        (is_udp(key) || route->expected >= MISSING_MIN)) {
+        report_stop(evaluation, subject, GUARD_MOVE_ENDPOINT,
+                    "clients still arrive, but the endpoints do not respond");
     }
 }
 
@@ -312,6 +383,22 @@ static struct guard_counts sum_route(const struct guard_counts **row)
     return route;
 }
 
+/* Notes the traffic that a route may have taken over from another. */
+static void add_gains(struct evaluation *evaluation, const char *key,
+                      const struct guard_counts *route)
+{
+    const struct guard_sample *after = &route->windows[GUARD_AFTER];
+    const json_t *routes = json_object_get(evaluation->scope, "routes");
+    evaluation->gained += MAX(after->requests - 1.5 * route->expected, 0.0);
+    evaluation->gained_good += route->expected_good == 0 ? guard_sample_good(after) : 0;
+    evaluation->denied += MAX(after->bad[GUARD_DENIED] - 1.5 * route->expected, 0.0);
+    evaluation->has_new_port |= strstr(key, "\tRoute\t") == NULL &&
+                                json_object_getn(routes, key, flow_key_prefix(key, 2)) != NULL &&
+                                route->windows[GUARD_BEFORE].requests == 0 &&
+                                route->active[GUARD_SENT_BEFORE] < ACTIVE_MIN_S &&
+                                route->active[GUARD_SENT] > 0;
+}
+
 void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t seconds,
                     struct guard_verdict *ret_verdict)
 {
@@ -322,17 +409,17 @@ void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t s
         .seconds = seconds,
         .significant = SIGNIFICANT + log(HASH_COUNT(*table)),
         .unrouted = unrouted->windows[GUARD_AFTER].requests - unrouted->expected,
-        .allows_refusals = json_is_true(json_object_get(scope, "refusals")),
+        .mode = guard_scope_mode(scope),
         .verdict = ret_verdict,
     };
     struct guard_counts all = {0};
+    struct guard_counts moved = {0};
     struct guard_sample usual = {0}; /* weighs the routes' baselines by their present traffic */
     HASH_SORT(*table, by_key);
     for (const struct guard_counts *row = unrouted->hh.next; row != NULL;) {
+        const char *key = row->key;
         const struct guard_counts route = sum_route(&row);
-        evaluation.gained += MAX(route.windows[GUARD_AFTER].requests - 1.5 * route.expected, 0.0);
-        evaluation.gained_good +=
-            route.expected_good == 0 ? guard_sample_good(&route.windows[GUARD_AFTER]) : 0;
+        add_gains(&evaluation, key, &route);
     }
     for (const struct guard_counts *row = unrouted->hh.next; row != NULL;) {
         const struct guard_counts *first = row;
@@ -349,6 +436,10 @@ void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t s
         check_misses(&evaluation, subject, first, &route);
         check_lockout(&evaluation, subject, &route);
         check_silence(&evaluation, subject, &route);
+        check_moves(&evaluation, subject, &route);
+        if (guard_scope_moves(scope, first->key, GUARD_MOVE_PORT) && !is_udp(first->key)) {
+            guard_counts_add(&moved, &route);
+        }
         guard_counts_add(&all, &route);
         for (enum guard_signal i = 0; i < GUARD_SIGNALS; i++) {
             usual.bad[i] += route.windows[GUARD_AFTER].requests * rate(&baseline, i);
@@ -363,6 +454,9 @@ void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t s
     evaluation.route = "";
     compare_with_baseline(&evaluation, "All watched routes", &all, usual);
     check_lockout(&evaluation, "All watched routes", &all);
+    if (has_lost_requests(&moved)) {
+        report_stop(&evaluation, "All routes of the address", GUARD_MOVE_PORT, PORT_TEXT);
+    }
 }
 
 bool guard_confirm(const struct guard_verdict *verdict, struct guard_suspicion *suspicion)

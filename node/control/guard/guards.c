@@ -126,10 +126,46 @@ static char *describe_rollback(const struct guard_rollback *rollback)
                       text_of(json_array_get(rollback->kept, 0)), more);
 }
 
-/* With `may_wait`, a guard that has nothing to roll back goes on. */
-static void roll_back(const struct guards *guards, const struct guard *guard, const char *evidence,
-                      bool may_wait)
+/* Returns the guard's last message (mem_free) if the rollback would remove protection, or NULL. */
+static char *find_lost_protection(const struct guards *guards, const struct guard *guard,
+                                  const struct guard_rollback *rollback, bool ignores_addresses)
 {
+    if (rollback->count == 0 || guard_scope_mode(guard->scope) == GUARD_MODE_UNDO_PROTECTION) {
+        return NULL;
+    }
+    struct admin_prediction request = {.changes = rollback->changes,
+                                       .count = rollback->count,
+                                       .namespace_ = text_at_or(guard->summary, "namespace", NULL),
+                                       .is_undo = true,
+                                       .ignores_addresses = ignores_addresses};
+    json_t *losses = guards->control->ops->predict(guards->control, &request);
+    const char *loss = json_string_value(json_array_get(losses, 0));
+    if (loss == NULL && request.namespace_ != NULL &&
+        !json_is_true(value_at(guard->summary, "isTenant"))) {
+        json_decref(losses);
+        request.namespace_ = NULL;
+        losses = guards->control->ops->predict(guards->control, &request);
+        if (json_array_size(losses) > 0) { /* the namespace's users can read the message */
+            loss = "a less protected route may take requests from another namespace";
+        }
+    }
+    char *message = NULL;
+    if (loss != NULL) {
+        message = mem_printf(
+            "The whole change stays, because a rollback would remove protection (%s). Correct the "
+            "change, or undo it with `skeinctl rollback KIND NAME` for each object. Only a write "
+            "with --undo-protection (API: undoProtection=true) lets its guard do that.",
+            loss);
+    }
+    json_decref(losses);
+    return message;
+}
+
+/* With `may_wait`, a guard that cannot roll anything back goes on. */
+static void roll_back(const struct guards *guards, const struct guard *guard,
+                      const struct guard_verdict *verdict, bool may_wait)
+{
+    const char *evidence = verdict->evidence;
     json_t *warnings = NULL;
     struct guard_rollback rollback;
     struct err_info err = {0};
@@ -143,7 +179,15 @@ static void roll_back(const struct guards *guards, const struct guard *guard, co
         message = longer;
     }
     json_decref(warnings);
-    if (rc == RC_OK && rollback.count == 0 && !may_wait) {
+    char *refusal = rc == RC_OK
+                        ? find_lost_protection(guards, guard, &rollback, verdict->is_unreachable)
+                        : NULL;
+    if (refusal != NULL) {
+        if (!may_wait) {
+            end_guard(guards, guard, "Failed", refusal, evidence);
+        }
+        mem_free(refusal);
+    } else if (rc == RC_OK && rollback.count == 0 && !may_wait) {
         end_guard(guards, guard, "Superseded", message, evidence);
     } else if (rc == RC_OK && rollback.count > 0) {
         struct row_batch rows = {0};
@@ -311,7 +355,7 @@ static void decide(const struct guards *guards, struct guard *guard, const struc
                   "Every object of the change was edited again, so the guard cannot roll it back.",
                   verdict.is_ongoing ? verdict.evidence : NULL);
     } else if (is_confirmed || (is_over && verdict.is_worse)) {
-        roll_back(guards, guard, verdict.evidence, waits);
+        roll_back(guards, guard, &verdict, waits);
     } else if (is_over) {
         pass(guards, guard, &verdict, reported, members, &poll->silent);
     }
@@ -377,7 +421,10 @@ static void guards_tick(void *self, struct control *control)
                       gossip_writable(control->core) &&
                       gossip_check_writes(control->core, &err) == RC_OK;
     const struct meter *meter = tier_meter(control->tier);
-    guard_unrouted_tick(&guards->unrouted, meter, proxy_unrouted(control->proxy));
+    uint64_t denials = proxy_unrouted_denials(control->proxy);
+    uint64_t unrouted = proxy_unrouted(control->proxy);
+    guard_unrouted_tick(&guards->unrouted, meter, unrouted);
+    guard_unrouted_tick(&guards->undenied, meter, unrouted - MIN(denials, unrouted));
     guards->may_decide = may_decide;
     if (guards->table == NULL) {
         return;
@@ -394,7 +441,9 @@ static void guards_tick(void *self, struct control *control)
             }
             continue;
         }
-        guard_meter_tick(&guard->counts, meter, &guards->unrouted, guard->scope);
+        bool counts_denials = guard_scope_mode(guard->scope) == GUARD_MODE_UNDO_PROTECTION;
+        guard_meter_tick(&guard->counts, meter,
+                         counts_denials ? &guards->unrouted : &guards->undenied, guard->scope);
         guard_meter_find_waiting(&guard->counts, meter, control->routing);
         if (time_mono_ms() >= guard->polled_ms + rank * TAKEOVER_MS) {
             (void)json_array_append_new(ids, json_string(guard->id));

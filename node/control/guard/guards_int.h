@@ -48,6 +48,17 @@ struct guard_sample {
     double bad[GUARD_SIGNALS];
 };
 
+/* A UDP flow can outlast a guard, and a connection that gets no response need not fail. So a guard
+ * also counts the seconds in which anything moved. Nodes exchange these by position. */
+enum guard_activity {
+    GUARD_SENT_BEFORE,     /* clients sent, in the last seconds before the change */
+    GUARD_RECEIVED_BEFORE, /* clients received */
+    GUARD_SENT,            /* the same two, from a few seconds after the change */
+    GUARD_RECEIVED,
+    GUARD_WATCHED, /* all seconds since then */
+    GUARD_ACTIVITIES,
+};
+
 /* The key is "ROUTE\tKIND\tBACKEND". The key "" counts the requests that reached no route. */
 struct guard_counts {
     struct guard_sample windows[GUARD_WINDOWS];
@@ -56,8 +67,9 @@ struct guard_counts {
     double steady[GUARD_STEADY_S]; /* requests in each second before the change; not exchanged */
     double expected_good;          /* as `expected`, of the requests without any signal */
     double steady_good[GUARD_STEADY_S];
-    uint64_t first_tick; /* that counts, after a restart; not exchanged */
-    char *cause;         /* of the latest error, or NULL */
+    double active[GUARD_ACTIVITIES]; /* a sum of rows has the maximum */
+    uint64_t first_tick;             /* that counts, after a restart; not exchanged */
+    char *cause;                     /* of the latest error, or NULL */
     char *key;
     UT_hash_handle hh;
 };
@@ -86,7 +98,9 @@ void guard_counts_merge(struct guard_counts **table, json_t *rows, enum guard_wi
  *   targets     "ID\tKIND\tBACKEND" -> enum guard_target, for routes with several targets
  *   namespaces  NAME -> true, for namespaces whose routes are all watched
  *   all         true if every route is watched
- *   refusals    true if the writer intends Skein to refuse traffic
+ *   moved       "ID\tKIND", or "" for all routes -> the bits of enum guard_move
+ *   mode        enum guard_mode
+ *   refusals    true if nodes that do not know `mode` must not count Skein's refusals
  */
 
 struct objects;
@@ -100,14 +114,32 @@ enum guard_target {
     GUARD_TARGET_GROWN = 3,   /* it gets a larger share of the requests */
 };
 
+/* Which address of a route the write replaces. The values are stored. */
+enum guard_move {
+    GUARD_MOVE_PORT = 1,  /* the port or IP address that clients connect to */
+    GUARD_MOVE_MATCH = 2, /* the host, path or conditions */
+    GUARD_MOVE_ENDPOINT = 4,
+};
+
+/* The values are stored. */
+enum guard_mode {
+    GUARD_MODE_DEFAULT = 0,
+    GUARD_MODE_ALLOW_REFUSALS = 1,
+    GUARD_MODE_UNDO_PROTECTION = 2,
+};
+
+void guard_scope_set_mode(json_t *scope, enum guard_mode mode);
+enum guard_mode guard_scope_mode(const json_t *scope);
+
 /* The scope of changes that are about to be written. Routes outside `namespace_` are left out,
  * unless that is "". Scans all routes. Thread: the control thread, after routing_flush. */
 json_t *guard_scope_make(const struct routing *routing, const struct objects *objects,
                          const struct admin_change *changes, size_t count, const char *namespace_);
 
-/* Both take the key of a flow, or of guard counts. */
+/* These take the key of a flow, or of guard counts. */
 bool guard_scope_covers(const json_t *scope, const char *key);
 enum guard_target guard_scope_target(const json_t *scope, const char *key);
+bool guard_scope_moves(const json_t *scope, const char *key, enum guard_move move);
 
 /* Stops watching a route that was edited again, unless the write affects it in another way. */
 void guard_scope_forget(json_t *scope, const struct kind *kind, const char *id);
@@ -144,7 +176,7 @@ void guard_meter_tick(struct guard_meter *counts, const struct meter *meter,
 void guard_meter_restart(struct guard_meter *counts, const struct meter *meter,
                          const json_t *scope);
 
-/* Updates `waiting`. */
+/* Updates `waiting`, and counts open TCP connections as GUARD_SENT. */
 void guard_meter_find_waiting(struct guard_meter *counts, const struct meter *meter,
                               const struct routing *routing);
 
@@ -164,7 +196,8 @@ struct guard_verdict {
     struct guard_sample latest;
     double usual;
     bool is_silence;
-    const char *route; /* the key of a row of the table, or "" for all routes together */
+    bool is_unreachable; /* a route lost its traffic together with its port or IP address */
+    const char *route;   /* the key of a row of the table, or "" for all routes together */
     char evidence[GUARD_EVIDENCE_MAX]; /* if is_worse */
     struct guard_sample before;        /* of all routes */
     struct guard_sample total;         /* of all routes since the change */
@@ -262,9 +295,10 @@ struct guards {
     struct control *control;
     struct guard *table;
     struct guard_unrouted unrouted;
-    unsigned polls;    /* that have not ended */
-    bool may_decide;   /* at the last tick */
-    uint64_t sweep_ms; /* monotonic: when ended guards are next examined */
+    struct guard_unrouted undenied; /* the same without the refusals of access rules */
+    unsigned polls;                 /* that have not ended */
+    bool may_decide;                /* at the last tick */
+    uint64_t sweep_ms;              /* monotonic: when ended guards are next examined */
 };
 
 /* ---- guards.c ---- */

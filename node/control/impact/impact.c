@@ -313,7 +313,8 @@ static char *regression(struct verdict before, struct verdict after)
 static void note(struct assessment *assessment, const struct object *route, const char *alias,
                  char *text)
 {
-    if (text == NULL) {
+    if (text == NULL || assessment->request->is_undo) {
+        mem_free(text);
         return;
     }
     bool visible = assessment->namespace_ == NULL ||
@@ -860,6 +861,11 @@ static void describe_all(void *state)
 {
     struct assessment *assessment = state;
     struct preview *after = &assessment->after;
+    if (assessment->request->is_undo) {
+        losses_describe(&assessment->losses, assessment->warnings);
+        describe_routes(assessment, assessment->warnings); /* only an incomplete search */
+        return;
+    }
     if (assessment->owners != NULL) {
         assess_drains(after, assessment->before.owners, assessment->warnings);
     }
@@ -927,7 +933,8 @@ static struct assessment *assessment_new(const struct impact_parts *parts,
     assessment->sweep = progress->sweep;
     assessment->namespace_ = request->namespace_;
     assessment->causes = progress->causes;
-    assessment->losses = (struct loss_list){request->namespace_, progress->losses};
+    assessment->losses = (struct loss_list){request->namespace_, progress->losses, request->is_undo,
+                                            request->ignores_addresses};
     assessment->warnings = json_array();
     assessment->statuses = json_array();
     assessment->before = assessment->after =

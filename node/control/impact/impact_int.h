@@ -269,6 +269,8 @@ enum takeover_evidence takeover_check(const struct takeover *takeover);
 struct loss_list {
     const char *namespace_; /* of a namespace token, or NULL */
     json_t *causes;         /* a JSON object: each cause to the set of objects that it affects */
+    bool is_undo;           /* these two are those of struct admin_prediction */
+    bool ignores_addresses;
 };
 
 /* Whether the user may learn anything from this route. */

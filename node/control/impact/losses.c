@@ -36,6 +36,9 @@ bool losses_can_show(const struct loss_list *list, const struct object *route)
 static void add(const struct finding *finding, const char *cause)
 {
     json_t *causes = finding->list->causes;
+    if (finding->list->is_undo && strncmp(cause, "traffic: ", strlen("traffic: ")) == 0) {
+        return;
+    }
     if (json_object_get(causes, cause) == NULL && json_object_size(causes) >= CAUSES_MAX) {
         cause = "protection or traffic for other causes";
     }
@@ -215,10 +218,44 @@ static void check_gained_listeners(struct loss_list *list, const struct preview 
     }
 }
 
+/* Whether two routes may accept different credentials. The table compares the omitted fields. */
+static bool credentials_differ(const Skein__RouteAuth *a, const Skein__RouteAuth *b)
+{
+    Skein__RouteAuth auth[] = {*a, *b};
+    Skein__BasicAuth basic[] = {SKEIN__BASIC_AUTH__INIT, SKEIN__BASIC_AUTH__INIT};
+    Skein__JwtAuth jwt[2];
+    for (size_t i = 0; i < 2; i++) {
+        auth[i].n_exempt = 0;
+        if (auth[i].basic != NULL) {
+            basic[i].users = auth[i].basic->users;
+            auth[i].basic = &basic[i];
+        }
+        if (auth[i].jwt != NULL) {
+            jwt[i] = *auth[i].jwt;
+            jwt[i].n_require = jwt[i].n_audiences = jwt[i].n_claim_headers = 0;
+            auth[i].jwt = &jwt[i];
+        }
+    }
+    return (a->oidc == NULL || b->oidc == NULL) && messages_differ(&auth[0], &auth[1]);
+}
+
+/* Whether the earlier version of a route may accept a password or key that has been revoked. */
+static bool restores_credentials(const Skein__RouteAuth *stored, const Skein__RouteAuth *earlier)
+{
+    if (stored == NULL || earlier == NULL) {
+        return false;
+    }
+    Skein__RouteAuth auth[] = {*stored, *earlier};
+    auth[0].forward = auth[1].forward = NULL; /* it holds no credentials */
+    return credentials_differ(&auth[0], &auth[1]);
+}
+
 void losses_from_edits(struct loss_list *list, const struct preview *after)
 {
     struct finding finding = {.list = list};
     struct protection_query query = {.settings = spec_after(after, "Settings", "default"),
+                                     .is_undo = list->is_undo,
+                                     .ignores_addresses = list->ignores_addresses,
                                      .report = on_loss,
                                      .context = &finding};
     bool has_routes = after->live->routes != NULL || after->live->tcp.routes != NULL;
@@ -251,6 +288,10 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
                                  trade_addresses(after, change, old, query);
         protection_compare(&query, old != NULL ? old->message->spec : NULL,
                            spec_of(change->message));
+        if (list->is_undo && type == &skein__route__descriptor && old != NULL && route != NULL &&
+            restores_credentials(route_spec(old)->auth, route->spec->auth)) {
+            on_loss(&finding, LOSS_ACCESS, "spec.auth would accept its earlier credentials");
+        }
     }
 }
 
@@ -307,27 +348,6 @@ static void compare_handshakes(struct finding *finding, const struct preview *af
         specs[i].tls = route_spec(route_object(routes[i]))->tls;
     }
     compare_access(finding, after, &specs[0], &specs[1]);
-}
-
-/* Whether two routes may accept different credentials. The table compares the omitted fields. */
-static bool credentials_differ(const Skein__RouteAuth *a, const Skein__RouteAuth *b)
-{
-    Skein__RouteAuth auth[] = {*a, *b};
-    Skein__BasicAuth basic[] = {SKEIN__BASIC_AUTH__INIT, SKEIN__BASIC_AUTH__INIT};
-    Skein__JwtAuth jwt[2];
-    for (size_t i = 0; i < 2; i++) {
-        auth[i].n_exempt = 0;
-        if (auth[i].basic != NULL) {
-            basic[i].users = auth[i].basic->users;
-            auth[i].basic = &basic[i];
-        }
-        if (auth[i].jwt != NULL) {
-            jwt[i] = *auth[i].jwt;
-            jwt[i].n_require = jwt[i].n_audiences = jwt[i].n_claim_headers = 0;
-            auth[i].jwt = &jwt[i];
-        }
-    }
-    return (a->oidc == NULL || b->oidc == NULL) && messages_differ(&auth[0], &auth[1]);
 }
 
 static void compare_successor(struct finding *finding, const struct preview *after)

@@ -308,6 +308,11 @@ const char *rule_kept(const struct field_change *change)
     if (change->after.count < change->before.count) {
         return change->after.count == 0 ? REMOVED_TEXT : "would lose an entry";
     }
+    if (change->query->is_undo && change->before.count > 0 &&
+        strcmp(change->row->fields, "crl") == 0 &&
+        strcmp(field_pointer(&change->before), field_pointer(&change->after)) != 0) {
+        return "would be an earlier one";
+    }
     bool is_message = change->field->type == PROTOBUF_C_TYPE_MESSAGE;
     return change->before.count > 0 && is_message ? rule_nested(change) : NULL;
 }

@@ -20,6 +20,8 @@ struct protection_query {
     bool access_only;                    /* the specs are of two routes that swap requests */
     bool backends_use_tls;               /* all targets of the second route do */
     bool trades_addresses; /* the write passes addresses between the TcpRoutes of a port */
+    bool is_undo;          /* these two are those of struct admin_prediction */
+    bool ignores_addresses;
     /* `text` names a field, as in "spec.auth would be removed". It quotes no value. */
     void (*report)(void *context, enum loss_class loss, const char *text);
     void *context;

@@ -675,7 +675,8 @@ const char *rule_listen_addresses(const struct field_change *change)
 {
     struct text_list before = list_before(change);
     struct text_list after = list_after(change);
-    if (before.count == 0 || text_list_has(before, "0.0.0.0") || text_list_has(before, "::")) {
+    if (change->query->ignores_addresses || before.count == 0 || text_list_has(before, "0.0.0.0") ||
+        text_list_has(before, "::")) {
         return NULL;
     }
     if (after.count == 0) {

@@ -74,6 +74,8 @@ void proxy_collect_flows(struct proxy *proxy, const struct proxy_flow_visitor *v
 /* Requests, handshakes and connections that were refused before they had a route, since the start.
  */
 uint64_t proxy_unrouted(const struct proxy *proxy);
+/* The part of those that access rules and limits refused. */
+uint64_t proxy_unrouted_denials(const struct proxy *proxy);
 
 /* The requests and connections that the backend's endpoints have now. */
 uint64_t backend_in_flight(const struct backend *backend);

@@ -301,7 +301,8 @@ struct stats {
 
     struct counter oldest_stream_ms; /* see thread.h; 0: not surveyed yet */
     struct counter grpc_calls[GRPC_STATUS_COUNT];
-    struct counter buffered_bytes; /* see body_budget.h */
+    struct counter buffered_bytes;       /* see body_budget.h */
+    struct counter refused_certificates; /* the part of STAT_TLS_FAILED that clientAuth caused */
 };
 
 static inline void stat_add(struct stats *stats, enum stat_id stat, uint64_t n)

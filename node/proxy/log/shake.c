@@ -95,6 +95,9 @@ void shake_failed(struct worker *worker, const struct shake_end *end)
             counter_add(&counts->under_way, UINT64_MAX); /* one less */
         }
     }
+    if (end->failure >= SHAKE_CERT_MISSING && end->failure <= SHAKE_CERT_REVOKED) {
+        counter_add(&worker->stats.refused_certificates, 1);
+    }
     if (access_log_wants(worker)) {
         access_tls_failed(worker, end, rows[end->failure].end);
     } else if (end->failure != SHAKE_STOPPING) {

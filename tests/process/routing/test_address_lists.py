@@ -232,7 +232,7 @@ def test_a_guard_restores_a_large_list(node):
     node.api.apply([address_list("blocked", *many), route("web", HOST, respond={}, denyFrom=["list:blocked"])])
     with Load([node.http_port], HOST, clients=1, pause=0.02) as load:
         warm(load)
-        guard = ended(node, guarded(node, [address_list("blocked", "127.0.0.0/8")], "1m"))
+        guard = ended(node, guarded(node, [address_list("blocked", "127.0.0.0/8")], "1m", "&undoProtection=true"))
     assert guard["state"] == "RolledBack", guard
     assert node.api.get("addresslists", "blocked")["spec"]["networks"] == many
 

@@ -216,7 +216,7 @@ def test_rollback_and_guard_restore_what_was_written(space):
     assert space.answer() == 403
     space.site.apply(space.policy({"denyFrom": ["10.0.0.0/8"]}))
     space.api.apply(documents(space.policy({"auth": {"forward": {"backend": "absent"}}}), space.route(priority=1)),
-                    "?guard=1m")
+                    "?guard=1m&undoProtection=true")
     until(lambda: space.site.owner.get(space.host).status == 200, "the guard rolls back", 60, pause=0.005)
     assert space.get()["spec"] == space.route()["spec"]
     assert space.get()["status"]["effective"]["denyFrom"] == ["10.0.0.0/8"]

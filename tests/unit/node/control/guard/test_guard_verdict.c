@@ -17,6 +17,8 @@ struct change {
     bool only_backend;     /* the route itself is unchanged */
     unsigned from_s, to_s; /* when `after` applies; to_s 0: until the end */
     unsigned role;         /* of the second target; the first is untouched */
+    enum guard_mode mode;
+    unsigned moves; /* enum guard_move */
 };
 
 static struct rng rng;
@@ -49,6 +51,9 @@ static unsigned rollback_second(const struct change *change)
     json_t *scope = json_pack("{s:{s:b},s:{s:i,s:i}}", "routes", "shop/web\tRoute",
                               !change->only_backend, "targets", "shop/web\tRoute\tshop/v1", 1,
                               "shop/web\tRoute\tshop/v2", (int)change->role);
+    guard_scope_set_mode(scope, change->mode);
+    (void)json_object_set_new(scope, "moved",
+                              json_pack("{s:i}", "shop/web\tRoute", (int)change->moves));
     for (unsigned i = 0; i < 65; i++) {
         serve(meter, change->before);
     }
@@ -124,8 +129,33 @@ static void test_denials_count_only_in_place_of_successes(void **state)
         {.after = {{0}, {0}, {50, 0, 1}}}, /* a new route */
     };
     for (size_t i = 0; i < ARRAY_LEN(lockouts); i++) {
-        assert_in_range(rollback_second(&lockouts[i]), 1, 10);
+        struct change change = lockouts[i];
+        assert_int_equal(rollback_second(&change), 0);
+        change.mode = GUARD_MODE_UNDO_PROTECTION;
+        assert_in_range(rollback_second(&change), 1, 10);
     }
+    for (size_t i = 0; i < ARRAY_LEN(harmless); i++) {
+        struct change change = harmless[i];
+        change.mode = GUARD_MODE_UNDO_PROTECTION;
+        assert_int_equal(rollback_second(&change), 0);
+    }
+}
+
+static void test_silence_counts_only_after_an_edit_of_the_port(void **state)
+{
+    (void)state;
+    static const struct change stopped = {.before = {{5, 0, 0}}, .moves = GUARD_MOVE_PORT};
+    static const struct change harmless[] = {
+        {.before = {{5, 0, 0}}, .moves = GUARD_MOVE_MATCH | GUARD_MOVE_ENDPOINT},
+        {.before = {{5, 0, 0}}, .moves = GUARD_MOVE_PORT, .mode = GUARD_MODE_ALLOW_REFUSALS},
+        {.before = {{5, 0, 0}},
+         .after = {{2, 0, 0}},
+         .moves = GUARD_MOVE_PORT | GUARD_MOVE_ENDPOINT},
+        {.before = {{5, 0, 0}}, .after = {{0}, {0}, {5, 0, 1}}, .moves = GUARD_MOVE_PORT},
+        {.before = {{5, 0, 0}}, .from_s = 6, .moves = GUARD_MOVE_PORT}, /* clients leave later */
+        {.moves = GUARD_MOVE_PORT},
+    };
+    assert_in_range(rollback_second(&stopped), 5, 8);
     for (size_t i = 0; i < ARRAY_LEN(harmless); i++) {
         assert_int_equal(rollback_second(&harmless[i]), 0);
     }
@@ -206,6 +236,7 @@ int main(void)
     rng_init(&rng, 1);
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_denials_count_only_in_place_of_successes),
+        cmocka_unit_test(test_silence_counts_only_after_an_edit_of_the_port),
         cmocka_unit_test(test_harmless_changes_stay),
         cmocka_unit_test(test_harmful_changes_are_rolled_back_in_time),
         cmocka_unit_test(test_cache_hits_neither_hide_nor_feign_a_failure),
