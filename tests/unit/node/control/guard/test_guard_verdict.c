@@ -103,7 +103,7 @@ static void test_harmless_changes_stay(void **state)
          .role = 2}, /* a better canary */
     };
     for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
-        for (unsigned run = 0; run < (i == 0 ? 300U : 20U); run++) {
+        for (unsigned run = 0; run < small_or_full(5, i == 0 ? 300 : 20); run++) {
             if (rollback_second(&changes[i]) != 0) {
                 fail_msg("change %zu was rolled back in run %u", i, run);
             }
@@ -175,7 +175,7 @@ static void test_cache_hits_neither_hide_nor_feign_a_failure(void **state)
         /* Hits are no reference for a canary. */
         {{{10, 0.2, 0}, {0}, {90, 0, 0}}, {{5, 0.2, 0}, {5, 0.2, 0}, {90, 0, 0}}, .role = 3},
     };
-    for (unsigned run = 0; run < 20; run++) {
+    for (unsigned run = 0; run < small_or_full(5, 20); run++) {
         assert_in_range(rollback_second(&broken), 1, 10);
         for (size_t i = 0; i < ARRAY_LEN(harmless); i++) {
             if (rollback_second(&harmless[i]) != 0) {
@@ -204,7 +204,7 @@ static void test_harmful_changes_are_rolled_back_in_time(void **state)
         {15, {.before = {{45, 0, 0}, {5, 0.5, 0}}, .after = {{44, 0, 0}, {6, 0.5, 0}}, .role = 3}},
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        for (unsigned run = 0; run < 20; run++) {
+        for (unsigned run = 0; run < small_or_full(5, 20); run++) {
             unsigned second = rollback_second(&cases[i].change);
             if (second == 0 || second < cases[i].change.from_s || second > cases[i].within_s) {
                 fail_msg("case %zu was rolled back in second %u of run %u", i, second, run);
