@@ -5,6 +5,8 @@ import pathlib
 import socket
 import ssl
 
+import pytest
+
 import lab
 from objects import encoded, endpoint_slice, ingress, make, route, service, tls_secret
 from support import api, client, exposition
@@ -60,6 +62,23 @@ def test_switching_services_fails_no_request(kube, tier, ns, pods):
             kube.apply(route(ns, "a", "switch.test", pod.name))
             tier.wait_response("switch.test", pod=pod)
     assert load.sent and not load.lost, load.summary()
+
+
+@pytest.mark.smoke
+def test_an_ingress_follows_an_explicit_client_timeout(kube, tier, ns, pods):
+    def timeouts():
+        return [item["spec"]["timeouts"].get("client") for item in stored(tier, "routes", ns)]
+
+    kube.apply(*service(ns, "web", pods[0]), ingress(ns, "a", "slow.test"))
+    until(lambda: timeouts() == ["1m"], "the Route has the default of Ingresses")
+    tier[0].api.put("settings", "default", {"timeouts": {"client": "300ms"}})
+    try:
+        until(lambda: timeouts() == [None], "the Route leaves the timeout to Settings")
+        request = b"POST / HTTP/1.1\r\nHost: slow.test\r\nContent-Length: 2\r\n\r\na"
+        assert client.send_raw(tier[0].http_port, request).startswith(b"HTTP/1.1 408")
+    finally:
+        tier[0].api.delete("settings", "default")
+    until(lambda: timeouts() == ["1m"], "the default returns")
 
 
 def test_a_renewed_secret_is_served_and_a_restart_writes_nothing(kube, tier, ns, pods):
