@@ -17,7 +17,7 @@ def read_differences():
 
 @pytest.hookimpl(tryfirst=True)  # before any test is deselected
 def pytest_collection_modifyitems(items):
-    tests = {item.nodeid.removeprefix("tests/process/").partition("@")[0]: item for item in items}
+    tests = {item.nodeid.removeprefix("process/").partition("@")[0]: item for item in items}
     for name, reason in read_differences().items():
         if name not in tests or not reason:
             raise pytest.UsageError(f"differences.txt: {name} is no test of the release, or has no reason")
