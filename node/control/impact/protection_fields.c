@@ -675,8 +675,11 @@ const char *rule_listen_addresses(const struct field_change *change)
 {
     struct text_list before = list_before(change);
     struct text_list after = list_after(change);
-    if (change->query->ignores_addresses || before.count == 0 || text_list_has(before, "0.0.0.0") ||
-        text_list_has(before, "::")) {
+    if (before.count == 0 || text_list_has(before, "0.0.0.0") || text_list_has(before, "::")) {
+        return NULL;
+    }
+    /* An edit that named no new address has no typo, so undoing it would only reopen the port. */
+    if (change->query->ignores_addresses && !text_list_is_within(before, after)) {
         return NULL;
     }
     if (after.count == 0) {

@@ -84,11 +84,14 @@ def test_a_wrong_address_of_a_route_is_rolled_back(make_cluster, make_origin):
         cases.objects.append(route("rest", "path.test", respond={"status": 404}))
         cases.edit(cases.add("tcp", "intended")[0], port=free_port())
         cases.edit(cases.add("tcp", "protected")[0], port=free_port(), allowFrom=["127.0.0.0/8"])
+        wide = cases.add("tcp", "narrowed")[0]
+        wide["spec"]["addresses"] = [HERE, ELSEWHERE]
+        cases.edit(wide, addresses=[ELSEWHERE])
         cases.start()
         intended = guarded(node, [cases.edits.pop("intended")], "8s", "&allowRefusals=true")
-        protected = guarded(node, [cases.edits.pop("protected")], "40s")
+        kept = [guarded(node, [cases.edits.pop(name)], "40s") for name in ("protected", "narrowed")]
         cases.check_rollbacks()
-        assert [ended(node, guard)["state"] for guard in (intended, protected)] == ["Passed", "Failed"]
+        assert [ended(node, guard)["state"] for guard in (intended, *kept)] == ["Passed", "Failed", "Failed"]
 
 
 def test_a_wrong_address_of_a_listener_is_rolled_back(make_cluster, make_origin):
