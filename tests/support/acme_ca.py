@@ -159,7 +159,7 @@ class Ca:
 
     def __init__(self, folder, stack, dns_server=None, **options):
         self.stack, self.folder, self.pki = stack, folder, Pki(folder)
-        self.requests, self.tokens = [], {}
+        self.requests, self.tokens, self.connections = [], {}, {}
         self.reset()
         self.lock = threading.Lock()  # Pebble gets one request at a time
         leaf = self.pki.leaf("127.0.0.1")
@@ -198,8 +198,11 @@ class Ca:
         self.stack.callback(process.kill)
 
     def fetch(self, port, method, path, body=None, headers=None):
-        connection = http.client.HTTPSConnection("127.0.0.1", port, context=self.context)
-        with self.lock, contextlib.closing(connection):
+        with self.lock:
+            if port not in self.connections:
+                self.connections[port] = http.client.HTTPSConnection("127.0.0.1", port, context=self.context)
+                self.stack.callback(self.connections[port].close)
+            connection = self.connections[port]
             connection.request(method, path, body, headers or {})
             response = connection.getresponse()
             return response.status, response.getheaders(), response.read()

@@ -43,7 +43,7 @@ def reaches(node, name, state, message="", namespace="default"):
         assert status["state"] == state and message in status.get("message", ""), status
         return status
 
-    return until(check, f"{name} is {state}", 60, 0.05)
+    return until(check, f"{name} is {state}", 60)
 
 
 def seconds(text):

@@ -76,7 +76,7 @@ def test_each_alias_gets_its_own_certificate(node, ca):
         assert states == ["Issued", "Failed", "Blocked", "Issued", "Pending"], status
         return status
 
-    status = until(has_states, "the quota is used up", 60, 0.05)
+    status = until(has_states, "the quota is used up", 60)
     assert "quota" in status["aliases"][3]["acme"]["message"] and not ca.orders("taken.test")
     assert any(text.startswith("alias refused.test: ACME:") for text in status["warnings"])
     served = [handshake(node, host, ca.root) for host in ("shop.test", "www.shop.test")]
@@ -163,7 +163,7 @@ def test_tenants_are_isolated(node, ca):
     assert ca.orders("shop.test") == before and not ca.orders("second.test") and not ca.orders("taken.test")
 
 
-@pytest.mark.parametrize("challenge", ["Http01", "TlsAlpn01"])
+@pytest.mark.parametrize("challenge", ["Http01", pytest.param("TlsAlpn01", marks=pytest.mark.scale)])
 def test_a_tenant_orders_for_authenticated_routes_on_listeners(node, ca, challenge):
     ports = {"Http": free_port(), "Https": free_port()}
     ca.http.target, ca.tls.target = ports.values()

@@ -12,7 +12,7 @@ from support.api import apply
 from support.cluster import TOP
 from support.netns import private_network
 from support.powerdns import API, API_KEY, DNS, powerdns, start_powerdns
-from support.wait import until
+from support.wait import SLOW, until
 
 pytestmark = pytest.mark.xdist_group("acme_command")
 PROVIDER = {"name": "hosted", "command": True, "resolvers": [DNS], "checkServers": [DNS]}
@@ -36,6 +36,20 @@ def script(path, text):
     return str(path)
 
 
+def test_the_command_adds_and_removes_the_record(ca, make_cluster, tmp_path):
+    hook = script(tmp_path / "hook", rf"""#!/bin/sh
+[ "$1" = present ] && change=REPLACE || change=DELETE
+curl -fsS -X PATCH -H 'X-API-Key: {API_KEY}' -d @- {API}/api/v1/servers/localhost/zones/example.com. <<END
+{{"rrsets": [{{"name": "$2", "type": "TXT", "ttl": 0, "changetype": "$change", "records": [{{"content": "\"$3\""}}]}}]}}
+END
+""")
+    node = start(make_cluster(1, workers=1)[0], SKEIN_ACME_DNS_COMMAND=hook).wait_ready()
+    apply(node, settings(ca, dns=[PROVIDER]), site("one", host="*.one.example.com"))
+    reaches(node, "one", "Issued")
+    until(lambda: not txt_values(), "the cleanup", 60)
+
+
+@pytest.mark.scale
 def test_a_wildcard_and_its_parent_with_lexicon(ca, make_cluster, tmp_path):
     page = Path(TOP, "docs/recipes/wildcard-certificate.md").read_text()
     text = re.search(r"```sh\n(#!/bin/sh\n.*?)```", page, re.S)[1]
@@ -65,7 +79,7 @@ def test_a_wildcard_and_its_parent_with_lexicon(ca, make_cluster, tmp_path):
 def test_a_failure_is_reported(ca, make_cluster, tmp_path, body, of_route, of_settings):
     env = {"SKEIN_ACME_DNS_COMMAND": script(tmp_path / "hook", f"#!/bin/sh\n{body}\n")} if body else {}
     if of_route == "timed out":
-        env["SKEIN_ACME_DNS_COMMAND_TIMEOUT"] = "1s"
+        env["SKEIN_ACME_DNS_COMMAND_TIMEOUT"] = f"{SLOW:g}s"
     node = start(make_cluster(1, workers=1)[0], **env).wait_ready()
     apply(node, settings(ca, dns=[PROVIDER]), site("bad", host="*.bad.example.com"))
     reaches(node, "bad", "Failed", of_route)

@@ -16,6 +16,7 @@ from support.api import apply
 from support.cluster import Cluster
 from support.knot import ALGORITHMS, PRIMARY, SECONDARY, SECRET, Impostor, Knot, Webhook
 from support.netns import private_network
+from support.size import sized
 from support.wait import until
 
 pytestmark = pytest.mark.xdist_group("acme_dns")
@@ -64,7 +65,7 @@ def record(host):
 
 def cleaned(node, knot, *names):
     until(lambda: node.api.metric("skein_acme_dns_records") == 0 and not any(map(knot.query, names)),
-          "the TXT records are removed", 60, 0.05)
+          "the TXT records are removed", 60)
 
 
 def total(cluster, sample):
@@ -147,11 +148,12 @@ def test_a_wildcard_and_its_apex_wait_for_the_secondary(tier, node, ca, knot):
 
 
 def test_every_algorithm_and_the_most_specific_provider(node, ca, knot):
+    algorithms = sized(ALGORITHMS[-1:], ALGORITHMS)
     configure(node, ca, provider({"keyName": "unknown"}, domains=["zone.test"]),
               *(provider({"keyName": name, "algorithm": name}, name=name, domains=[f"{name}.zone.test"])
-                for name in ALGORITHMS))
-    apply(node, *(site(name, name, host=f"www.{name}.zone.test") for name in ALGORITHMS))
-    for name in ALGORITHMS:
+                for name in algorithms))
+    apply(node, *(site(name, name, host=f"www.{name}.zone.test") for name in algorithms))
+    for name in algorithms:
         assert reaches(node, name, "Issued", namespace=name)["dnsProvider"] == name
 
 
@@ -203,6 +205,7 @@ def test_cnames_lead_only_into_the_listed_domains(node, ca, knot):
     cleaned(node, knot, "customer.validation.test", "delegated.validation.zone.test")
 
 
+@pytest.mark.scale
 def test_auto_falls_back_and_spares_hosts_of_wildcard_records(tier, node, ca, knot):
     validate_at(ca, tier[0])
     configure(node, ca, provider(domains=["zone.test"]),
@@ -216,6 +219,7 @@ def test_auto_falls_back_and_spares_hosts_of_wildcard_records(tier, node, ca, kn
     assert reaches(node, "internal", "Issued")["challenge"] == "dns-01"
 
 
+@pytest.mark.scale
 def test_one_dead_name_server_only_delays(node, ca, knot):
     configure(node, ca, provider(propagationTimeout="1s"), retryInterval="200ms")
     apply(node, site("outage", host="*.outage.test"))
@@ -270,6 +274,7 @@ def test_tenants_get_certificates_only_for_their_hosts(node, ca, knot):
           "the other namespace's host does not get the wildcard certificate", 30)
 
 
+@pytest.mark.scale
 def test_an_unused_wildcard_stays_while_its_namespace_has_a_covered_host(node, ca, knot):
     configure(node, ca, provider(), retainUnused="0s", retryInterval="100ms")
     apply(node, *(site(name, host=f"*.{name}.zone.test") for name in ("kept", "gone")),
@@ -284,6 +289,7 @@ def test_an_unused_wildcard_stays_while_its_namespace_has_a_covered_host(node, c
     handshake(node, "user.kept.zone.test", ca.root)
 
 
+@pytest.mark.scale
 def test_a_wildcard_is_renewed(tier, node, ca, knot):
     configure(node, ca, provider(), retryInterval="200ms")
     apply(node, site("renewed", host="*.renewed.zone.test"))
@@ -315,6 +321,7 @@ def test_webhook(node, ca, knot):
     assert webhook.requests[-1][:2] == ("/dns/present", None)
 
 
+@pytest.mark.scale
 def test_a_caching_ca_sees_all_values_of_a_name(node, knot, tmp_path):
     ca, webhook = Ca(tmp_path, knot.stack, dns_server="127.0.0.53:53"), Webhook(knot)
     (tmp_path / "unbound.conf").write_text(f"""server:
@@ -444,6 +451,7 @@ def leader_of(cluster):
     return until(agreed, "the nodes agree on a leader", 60)
 
 
+@pytest.mark.scale
 def test_a_successor_finishes_orders_and_removes_records(tmp_path, ca, knot):
     cluster = Cluster(tmp_path, 3, workers=1)
     try:

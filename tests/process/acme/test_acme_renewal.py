@@ -78,6 +78,7 @@ def test_one_node_asks_and_the_next_leader_replaces_a_revoked_certificate(ca, tm
         cluster.stop()
 
 
+@pytest.mark.scale
 def test_a_refused_replaces_does_not_stop_the_renewal(node, ca):
     revoke(ca)
     apply(node, settings(ca, retryInterval="100ms", namespaceOrders=1), site("again"))
@@ -92,6 +93,7 @@ def test_a_refused_replaces_does_not_stop_the_renewal(node, ca):
     assert node.api.metrics()['skein_acme_orders_total{result="failed"}'] == 0
 
 
+@pytest.mark.scale
 def test_errors_and_invalid_windows_keep_the_schedule(node, ca):
     now = time.time()
     ca.renewal_info = lambda about: problem(404, "malformed", "not on this replica yet")
@@ -114,6 +116,7 @@ def test_errors_and_invalid_windows_keep_the_schedule(node, ca):
     assert node.api.list("routes", "?troubled=true") == []
 
 
+@pytest.mark.scale
 def test_checks_follow_retry_after_but_no_faster_than_the_minimum(node, ca):
     now, delays = time.time(), ["2", "1", "3600"]
     ca.renewal_info = lambda about: window(now + DAY, now + 2 * DAY, delays.pop(0))
@@ -124,6 +127,7 @@ def test_checks_follow_retry_after_but_no_faster_than_the_minimum(node, ca):
     assert second - first >= 1.99 and third - second >= 1.49
 
 
+@pytest.mark.scale
 def test_a_ca_that_declares_every_certificate_due_causes_no_loop(node, ca):
     ca.renewal_info = lambda about: window(time.time() - 3600, time.time() - 1800)
     apply(node, settings(ca, retryInterval="100ms"), site("loop"))

@@ -48,13 +48,15 @@ def account(node):
     return node.api.get("settings", "default", None)["status"]["acmeAccount"]
 
 
-@pytest.mark.parametrize("status", ["pending", "invalid", pytest.param("processing", marks=pytest.mark.long)])
+@pytest.mark.parametrize("status", [
+    "pending", pytest.param("invalid", marks=pytest.mark.scale), pytest.param("processing", marks=pytest.mark.long)])
 def test_auto_moves_on_when_the_authorization_stays_pending(node, ca, status):
     ca.http.target, ca.rewrite = None, like_step_ca(status)
     issue(node, ca, "step")
     assert "http-01 validation failed: The server could not connect" in node.log()
 
 
+@pytest.mark.scale
 def test_the_status_shows_why_both_challenges_failed(node, ca):
     ca.http.target, ca.tls.target, ca.rewrite = None, None, like_step_ca()
     apply(node, settings(ca), site("closed"))
@@ -63,6 +65,7 @@ def test_the_status_shows_why_both_challenges_failed(node, ca):
     assert status["failures"] == 2 and seconds(status["nextAttempt"]) > time.time() + 100
 
 
+@pytest.mark.scale
 @pytest.mark.parametrize("ending", [
     "dropped", pytest.param("500", marks=pytest.mark.long), pytest.param("slow", marks=pytest.mark.long)])
 def test_a_lost_response_to_the_challenge_is_no_outage(node, ca, ending):
@@ -83,6 +86,7 @@ def test_a_lost_response_to_the_challenge_is_no_outage(node, ca, ending):
     assert node.api.metrics()['skein_acme_orders_total{result="failed"}'] == 1
 
 
+@pytest.mark.scale
 def test_a_challenge_that_is_not_offered_does_not_hide_the_cause(node, ca):
     """ZeroSSL has no TLS-ALPN-01."""
     ca.http.target = None
@@ -93,6 +97,7 @@ def test_a_challenge_that_is_not_offered_does_not_hide_the_cause(node, ca):
     assert reaches(node, "offer", "Failed")["message"].startswith("http-01 validation failed")
 
 
+@pytest.mark.scale
 def test_retry_after_binds_only_with_an_error(node, ca):
     polls = itertools.count()
 
@@ -114,8 +119,9 @@ def test_retry_after_binds_only_with_an_error(node, ca):
     assert seconds(reaches(node, "week", "Failed")["nextAttempt"]) >= ca.orders("week.test")[0].time + 604799
 
 
-@pytest.mark.parametrize("response", [NOT_FOUND, (502, [], b"<html>Bad Gateway</html>"), THROTTLED],
-                         ids=["404", "502", "429"])
+@pytest.mark.parametrize("response", [
+    pytest.param(NOT_FOUND, marks=pytest.mark.scale), (502, [], b"<html>Bad Gateway</html>"),
+    pytest.param(THROTTLED, marks=pytest.mark.scale)], ids=["404", "502", "429"])
 def test_brief_errors_at_every_step_keep_the_order(node, ca, response):
     seen = collections.Counter()
 
@@ -130,6 +136,7 @@ def test_brief_errors_at_every_step_keep_the_order(node, ca, response):
     assert len(orders) == 1 and seen["certZ"] > 1
 
 
+@pytest.mark.scale
 def test_a_replica_reports_earlier_states_of_the_order(node, ca):
     refusals, stale = [problem(403, "orderNotReady", "pending")], ["ready", "valid"]
 
@@ -145,6 +152,7 @@ def test_a_replica_reports_earlier_states_of_the_order(node, ca):
     assert len(orders) == 1 and not stale
 
 
+@pytest.mark.scale
 def test_pages_from_a_proxy_keep_the_order(node, ca):
     pages = {"my-order": [(200, [], b"<html>maintenance"), (403, [], b"<html>blocked")],
              "certZ": [(200, [], b"-----BEGIN CERTIFICATE-----\nMIIB"), (200, [], b"")]}
@@ -162,6 +170,7 @@ def test_an_order_that_stays_missing_is_replaced(node, ca):
     assert len(orders) == 2 and node.api.metrics()['skein_acme_orders_total{result="failed"}'] == 3
 
 
+@pytest.mark.scale
 def test_a_relative_location_and_a_chain_with_extras_are_accepted(node, ca):
     key = Path(ca.pki.authority().key).read_bytes()
 
@@ -189,7 +198,8 @@ def test_a_certificate_that_is_not_valid_yet_is_not_served(node, ca):
 
 @pytest.mark.parametrize("refusal", [
     problem(403, "unauthorized", 'Account is not valid, has status "deactivated"'),
-    problem(400, "accountDoesNotExist", "not found"), problem(400, "malformed", "kid does not have required prefix"),
+    pytest.param(problem(400, "accountDoesNotExist", "not found"), marks=pytest.mark.scale),
+    pytest.param(problem(400, "malformed", "kid does not have required prefix"), marks=pytest.mark.scale),
     pytest.param((500, [], b"{}"), marks=pytest.mark.long),  # step-ca 0.19 with a new database
 ], ids=["unauthorized", "accountDoesNotExist", "malformed", "500"])
 def test_a_lost_account_is_registered_again(node, ca, refusal):
@@ -205,6 +215,7 @@ def test_a_lost_account_is_registered_again(node, ca, refusal):
     assert (account(node) != old) == is_final
 
 
+@pytest.mark.scale
 def test_the_old_account_stays_until_a_new_one_is_accepted(node, ca):
     issue(node, ca, "first", retryInterval="100ms")
     old = account(node)
@@ -232,11 +243,13 @@ def test_errors_about_one_host_leave_the_account_and_other_tenants_alone(node, c
     assert account(node) == before and "\x1b" not in node.log()
 
 
+@pytest.mark.scale
 def test_a_binding_key_may_have_stray_bits(node, ca):
     assert EAB["hmacKey"].endswith("_w==")
     issue(node, ca, "bits", eab={**EAB, "hmacKey": EAB["hmacKey"].replace("_w==", "_x=")})
 
 
+@pytest.mark.scale
 @pytest.mark.parametrize("step", ["/finalize", pytest.param("/order-plz", marks=pytest.mark.long)])
 def test_a_long_retry_after_binds_only_its_order_until_settings_change(node, ca, step):
     ca.intercept = lambda request: request.path.startswith(step) and problem(
@@ -253,6 +266,7 @@ def test_a_long_retry_after_binds_only_its_order_until_settings_change(node, ca,
     reaches(node, "private", "Issued", namespace="one")
 
 
+@pytest.mark.scale
 def test_only_a_rate_limit_of_the_ca_backs_off(node, ca):
     responses = [THROTTLED] * 2
     ca.intercept = lambda request: ("limit.test" in request.payload and problem(429, "rateLimited", "wait")) or (
@@ -263,6 +277,7 @@ def test_only_a_rate_limit_of_the_ca_backs_off(node, ca):
     assert len(ca.orders("limit.test")) == 1 and not responses
 
 
+@pytest.mark.scale
 def test_a_new_account_may_be_unknown_to_a_replica(node, ca):
     lagging = {"order-plz", "authZ"}
 
