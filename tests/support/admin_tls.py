@@ -61,9 +61,12 @@ class Secure:
         self.url = f"https://localhost:{node.admin_port}"
         self.context = context or ssl.create_default_context(cafile=files.ca)
 
-    def call(self, method, path, token=None, body=None, headers=None):
-        connection = http.client.HTTPSConnection(
-            "127.0.0.1", self.node.admin_port, context=self.context, timeout=20 * SLOW)
+    def connect(self):
+        return http.client.HTTPSConnection("127.0.0.1", self.node.admin_port, context=self.context, timeout=20 * SLOW)
+
+    def call(self, method, path, token=None, body=None, headers=None, over=None):
+        """`over` is a result of connect(), which stays open."""
+        connection = over or self.connect()
         fields = dict(headers or {})
         if token:
             fields["Authorization"] = f"Bearer {token}"
@@ -75,7 +78,8 @@ class Secure:
             answer = connection.getresponse()
             return Answer(answer.status, answer.headers, answer.read().decode())
         finally:
-            connection.close()
+            if not over:
+                connection.close()
 
     def local(self, *args, **kwargs):
         """skeinctl over the unix socket."""

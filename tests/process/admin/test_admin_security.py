@@ -15,6 +15,7 @@ from support.admin_tls import Files, Secure, _openssl
 from support.api import backend, documents, route
 from support.client import end_sending
 from support.cluster import run_skeind, skeinctl
+from support.size import sized
 from support.wait import SLOW, until
 
 
@@ -35,9 +36,9 @@ def _phase(node):
     return "ready" if found["ready"] else "not"
 
 
-@pytest.fixture
-def files(tmp_path):
-    return Files(tmp_path)
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    return Files(tmp_path_factory.mktemp("pki"))
 
 
 @pytest.fixture
@@ -110,16 +111,17 @@ def test_every_role_against_every_endpoint(secure):
     users = [None, secure.token("v", "viewer"), secure.token("e", "editor"),
              secure.token("a", "admin"), secure.token("sv", "viewer", "-n", "shop"),
              secure.token("se", "editor", "-n", "shop")]
-    wrong = []
+    wrong, connection = [], secure.connect()
     for method, path, body, expected in _TABLE:
         for user, status in zip(users, expected):
-            answer = secure.call(method, path, user, body)
+            answer = secure.call(method, path, user, body, over=sized(connection, None))
             if answer.status != status:
                 wrong.append((method, path, users.index(user), status, answer))
             if answer.status == 401:
                 assert answer.headers["WWW-Authenticate"].startswith("Bearer"), answer.headers
             if answer.status in (401, 403):
                 assert answer.headers["Content-Type"] == "application/problem+json"
+    connection.close()
     assert not wrong, "\n".join(map(str, wrong))
     # Every endpoint that the API has is in the table above.
     rows = secure.call("GET", "/v1", users[1]).json()["endpoints"]
@@ -289,7 +291,7 @@ def test_versions_authorities_and_what_is_no_tls(secure, files):
     with socket.create_connection(address) as raw, pytest.raises(ssl.SSLError):
         old.wrap_socket(raw)
     with pytest.raises(ssl.SSLCertVerificationError):
-        Secure(secure.node, files, ssl.create_default_context()).call("GET", "/healthz")
+        Secure(secure.node, files, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)).call("GET", "/healthz")
     with socket.create_connection(address, timeout=20 * SLOW) as raw:
         raw.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
         assert b"https://" in _all(raw)

@@ -11,11 +11,12 @@ import pytest
 from support.api import backend, documents, route
 from support.cluster import Cluster
 from support.origin import Origin
+from support.size import sized
 from support.wait import SLOW, until
 
 pytestmark = pytest.mark.xdist_group("api_scale")
 
-COUNT = 4200  # more than two slices of the longest kind
+COUNT = sized(2200, 4200)  # more than one or two slices of the longest kind
 OWN_BACKENDS = 1100  # enough for their list to be cached; the other routes share one Backend
 
 

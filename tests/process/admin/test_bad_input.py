@@ -8,6 +8,7 @@ import pytest
 
 from support import client
 from support.api import backend, documents, route
+from support.size import sized
 from support.wait import SLOW
 
 
@@ -123,7 +124,8 @@ def _bomb():
     "[" * 100000,
     "{a: " * 50000,
     "- " * 100000,
-    "kind: Route\nmetadata: {name: x, labels: {" + ", ".join(f"k{i}: v" for i in range(200000)) + "}}\n",
+    "kind: Route\nmetadata: {name: x, labels: {" + ", ".join(f"k{i}: v" for i in range(sized(20000, 200000)))
+    + "}}\n",
 ], ids=["aliases", "self", "brackets", "braces", "dashes", "labels"])
 def test_documents_that_blow_up_are_refused_cheaply(shared, manifest):
     before, start = shared[0].api.resident_kib(), _cpu_seconds(shared[0])
@@ -168,6 +170,7 @@ def test_manifest_of_50_megabytes_in_chunks(shared):
     assert shared[0].api.is_ready()
 
 
+@pytest.mark.scale
 @pytest.mark.timing
 def test_manifest_of_50_megabytes_by_the_command(shared, tmp_path):
     big = tmp_path / "big.yaml"

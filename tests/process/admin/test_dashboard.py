@@ -1,5 +1,6 @@
 """The dashboard: its files for everybody, its data for who may, and the page in a real browser."""
 
+import contextlib
 import re
 import shutil
 import ssl
@@ -10,7 +11,8 @@ import urllib.request
 import pytest
 
 from support.api import backend, route
-from support.browser import CHROMIUM
+from support.browser import Browser
+from support.dashboard import visit
 from support.wait import SLOW, until
 
 _EVIL = "<img src=x onerror=\"document.title='taken'\"><script>document.title='taken'</script>"
@@ -67,21 +69,6 @@ def test_the_files_are_for_everybody_and_the_data_is_not(make_cluster):
     check(lambda path: _fetch(secure + path), 401)
 
 
-def _dom(folder, url):
-    """The page as a browser has it after some seconds of its time."""
-    shown = subprocess.run(
-        [*CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run",
-         "--disable-dev-shm-usage", "--disable-background-networking", f"--user-data-dir={folder}",
-         "--virtual-time-budget=4000", "--dump-dom", url],
-        capture_output=True, text=True, check=False, timeout=120)
-    assert "</html>" in shown.stdout, shown
-    return shown.stdout
-
-
-def _text(page):
-    return re.sub("<[^>]*>", "", page)
-
-
 @pytest.mark.skipif(shutil.which("chromium") is None, reason="chromium is not installed")
 @pytest.mark.timing
 def test_a_browser_shows_the_cluster(make_cluster, make_origin, tmp_path):
@@ -93,12 +80,17 @@ def test_a_browser_shows_the_cluster(make_cluster, make_origin, tmp_path):
     node.api.apply({"items": [web, route("cart", "cart.example.com", "web", namespace="shop"),
                               route("lost", "lost.example.com", "nowhere", namespace="shop")]})
     until(lambda: node.api.list("endpoints")[0]["status"]["health"] == "Up", "the endpoint is up")
-    page = _dom(tmp_path, f"{node.url}/#search=cart.exam")
-    assert "<title>Routes - r1 - Skein</title>" in page and "1 of 1 nodes ready" in _text(page)
-    assert "http://cart.example.com/" in _text(page) and "http://lost.example.com/" not in _text(page)
-    text = _text(_dom(tmp_path, node.url))
-    assert "Route shop/lost" in text and "there is no Backend nowhere" in text  # needs attention
-    page = _dom(tmp_path, f"{node.url}/#kind=backends&open=shop/web")
-    assert f"127.0.0.1:{origin.port}up" in _text(page), page
-    assert "&lt;img src=x onerror=" in page and "&lt;script&gt;" in page, "shown as text"
-    assert "<img src=\"x\"" not in page and "<title>Backend shop/web - r1 - Skein</title>" in page
+    with contextlib.closing(Browser(tmp_path / "browser")) as page:
+        page.open(f"{node.url}/#search=cart.exam")
+        assert "http://lost.example.com/" not in page.wait_text("body", "1 of 1 nodes ready", "//cart.example.com/")
+        assert page.run("document.title") == "Routes - r1 - Skein"
+
+        visit(page, "page=overview")
+        page.wait_text("#attention", "Route shop/lost", "there is no Backend nowhere")
+
+        visit(page, "kind=backends&open=shop/web")
+        page.wait_text("#targets", f"127.0.0.1:{origin.port}\tup")
+        html = page.run("document.body.outerHTML")
+        assert "&lt;img src=x onerror=" in html and "&lt;script&gt;" in html, "shown as text"
+        assert '<img src="x"' not in html and page.run("document.title") == "Backend shop/web - r1 - Skein"
+        assert page.faults() == []

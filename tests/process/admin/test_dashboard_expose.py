@@ -11,7 +11,7 @@ from support.dashboard import (confirm, discard, fill_expose, fixture_cluster, f
 from support.pki import Pki, TlsScript, server_context
 from support.wait import until
 
-pytestmark = [pytest.mark.timing, pytest.mark.xdist_group("dashboard_expose")]
+pytestmark = [pytest.mark.scale, pytest.mark.timing, pytest.mark.xdist_group("dashboard_expose")]
 
 NO_CA = "https://127.0.0.1:1/directory"
 

@@ -18,7 +18,7 @@ from support.ports import free_port
 from support.wait import until
 from support.x509 import DAY, issue
 
-pytestmark = [pytest.mark.timing, pytest.mark.xdist_group("dashboard_layout")]
+pytestmark = [pytest.mark.scale, pytest.mark.timing, pytest.mark.xdist_group("dashboard_layout")]
 
 PAGES = ["overview", "routes", "backends", "certificates", "nodes", "changes"]
 LONG = "customer-notifications-preferences-service"

@@ -18,7 +18,7 @@ from support.ports import free_port
 from support.waf_program import SkeinWaf
 from support.wait import until
 
-pytestmark = [pytest.mark.timing, pytest.mark.xdist_group("dashboard")]
+pytestmark = [pytest.mark.scale, pytest.mark.timing, pytest.mark.xdist_group("dashboard")]
 
 MARKUP = "<img src=x><b>bold</b>\u202e"
 

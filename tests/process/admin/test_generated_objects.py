@@ -18,13 +18,16 @@ from support.api import route
 from support.generate import Generator
 from support.pki import Pki, server_context
 from support.ports import free_port
+from support.size import sized
 from support.wait import SLOW, until
 
 SEEDS = ([int(os.environ["SKEIN_SEED"])] if "SKEIN_SEED" in os.environ
-         else range(40 if os.environ.get("SKEIN_LONG") == "1" else 2))
+         else range(40 if os.environ.get("SKEIN_LONG") == "1" else sized(1, 2)))
 # Kinds are listed by name because the defaults of a new kind might make the node contact other hosts.
-COUNTS = {"Namespace": 1, "Node": 1, "Shard": 2, "Certificate": 2, "Settings": 3, "Backend": 8, "Endpoint": 8,
-          "Listener": 3, "Route": 40, "TcpRoute": 5, "UdpRoute": 3, "VirtualAddress": 1}
+COUNTS = {"Namespace": 1, "Node": 1, "Shard": 2, "Certificate": 2, "Settings": sized(1, 3),
+          "Backend": sized(3, 8), "Endpoint": sized(3, 8), "Listener": sized(1, 3),
+          "Route": sized(8, 40), "TcpRoute": sized(2, 5), "UdpRoute": sized(1, 3), "VirtualAddress": 1}
+ACCEPTED_PER_MISSED = sized(0.5, 2)  # fields
 ORIGIN_STATUS = 203
 # These fields keep most requests from an endpoint, so only some routes get them.
 RARE_FIELDS = {"Route.listeners", "Route.match", "Route.priority", "Route.respond", "Route.to.respond",
@@ -223,6 +226,8 @@ class Subject:
                 expected |= {502, 503}
             if "explain does not contact it" in str(explained.get("steps")):
                 expected.add(503)  # the backend of auth.forward may be unavailable
+            if "the request needs a session" in str(explained.get("steps")):
+                expected.add(503)  # explain assumes a session, and the origin is no OpenID provider
             if chosen and "errorBackend" in chosen["spec"] and expected & {*chosen["spec"]["interceptErrors"]}:
                 expected.add(ORIGIN_STATUS)  # the client gets the status of the error Backend
             targets = chosen["spec"].get("to", []) if chosen else []
@@ -319,11 +324,11 @@ def test_accepted_objects_are_served_as_reported(make_cluster, pki, origin_port,
     generator = Generator(node.api, seed, hints(pki, origin_port), texts)
     certificates = []
     for _ in range(3):  # each schema change alters what a seed covers
-        if len(generator.accepted) <= 2 * len(generator.missed()):
+        if len(generator.accepted) <= ACCEPTED_PER_MISSED * len(generator.missed()):
             certificates += populate(node.api, generator, sharded=seed % 2 == 1)
     missed = generator.missed()
     show(f"{len(generator.accepted)} fields accepted, {len(missed)} missed")
-    assert len(generator.accepted) > 2 * len(missed), missed
+    assert len(generator.accepted) > ACCEPTED_PER_MISSED * len(missed), missed
     decisions = subject.check()
 
     node.end()

@@ -15,11 +15,12 @@ from support.api import backend, documents, route
 from support.cluster import Cluster
 from support.guarded import never_open, open_route, protected_route
 from support.origin import Origin
+from support.size import sized
 from support.wait import SLOW, until
 
 pytestmark = pytest.mark.xdist_group("large_writes")
 
-COUNT = 1500  # the preview, the rows and their application each need more than one slice
+COUNT = sized(400, 1500)  # the preview needs several slices; at full size, the rows and their application do too
 VERSIONS = itertools.count()
 
 

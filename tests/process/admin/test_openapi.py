@@ -16,6 +16,7 @@ from support.api import route
 from support.cluster import TOP, Node
 from support.openapi import Contract
 from support.showcase import HOST, showcase
+from support.size import sized
 from support.wait import until
 
 ALONE = ["--node.joinWait", "100ms"]
@@ -29,8 +30,8 @@ def test_every_operation_has_schemas(shared):
         schemas += [parameter["schema"] for parameter in operation["parameters"]]
         for body in (*operation["responses"].values(), operation.get("requestBody", {})):
             schemas += [media["schema"] for media in body.get("content", {}).values()]
-    for schema in {str(schema): schema for schema in schemas}.values():
-        assert schema
+    assert all(schemas)
+    for schema in list({str(schema): schema for schema in schemas}.values())[::sized(10, 1)]:
         Draft202012Validator.check_schema(schema)
     messages = re.findall(r"^message (\w+)", Path(TOP, "proto/objects.proto").read_text(), re.M)
     assert not set(messages) & set(yaml.safe_load(Path(TOP, "admin/server/openapi.yaml").read_text())["schemas"])
@@ -232,6 +233,7 @@ def certificate_operations(contract, node):
         contract.check_response(method, f"/v1/admin-certificate{path}", 200, "application/json", text)
 
 
+@pytest.mark.scale
 @pytest.mark.timing
 def test_every_operation_matches_its_schemas(tmp_path, make_cluster):
     with showcase(tmp_path) as cluster:
@@ -250,6 +252,11 @@ def test_every_operation_matches_its_schemas(tmp_path, make_cluster):
         call("POST", "/v1/keys/rotate", {"keep": "1h"})
         certificate_operations(contract, make_cluster(1)[0])
         assert contract.succeeded == set(contract.operations)
+
+
+def test_the_operations_of_a_node_match_their_schemas(tmp_path):
+    with showcase(tmp_path) as cluster:
+        node_operations(Contract(cluster[0].api).call)
 
 
 def test_manual_examples_work(make_cluster, tmp_path):

@@ -8,6 +8,7 @@ import pytest
 
 from support import stored_rows
 from support.api import backend, documents, route
+from support.size import sized
 from support.wait import until
 from support.x509 import TlsSite, edge, issue
 
@@ -56,7 +57,7 @@ def test_keys_in_other_fields_are_removed(site):
     assert site.curl(client=issue("ann", site.root)) == 200
 
 
-@pytest.mark.parametrize("algorithm", ["RSA", "EC -pkeyopt group:P-256"])
+@pytest.mark.parametrize("algorithm", [sized("RSA -pkeyopt bits:1024", "RSA"), "EC -pkeyopt group:P-256"])
 def test_other_forms_of_a_key_are_removed(site, algorithm):
     dump = subprocess.check_output(["openssl", "genpkey", "-text", "-algorithm", *algorithm.split()], text=True)
     key = dump[:dump.index("Private-Key:")]
