@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from support.client import Answer, request
 from support.echo import Echo, Request, ok
+from support.tokens import RSA
 
 
 def as_json(value: Any, status: str = "200 OK") -> bytes:
@@ -43,14 +44,14 @@ class MockProvider(Echo):
                          "userinfo_endpoint": f"{self.issuer}/me", "revocation_endpoint": f"{self.issuer}/revoke"}
         self.answers = {"/.well-known/openid-configuration": lambda _: as_json(self.metadata),
                         "/token": self.token, "/me": lambda _: as_json(self.userinfo)}
-        self.new_key(publish=True)
+        self.new_key(publish=True, key=RSA)
 
     def _serve(self, connection: socket.socket) -> None:
         with contextlib.suppress(OSError):
             super()._serve(self.tls.wrap_socket(connection, server_side=True) if self.tls else connection)
 
-    def new_key(self, publish: bool) -> None:
-        self.key = rsa.generate_private_key(65537, 2048)
+    def new_key(self, publish: bool, key: rsa.RSAPrivateKey | None = None) -> None:
+        self.key = key or rsa.generate_private_key(65537, 2048)
         if publish:
             public = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(self.key.public_key()))
             self.answers["/keys"] = as_json({"keys": [public]})

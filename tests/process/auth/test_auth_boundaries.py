@@ -15,6 +15,8 @@ from support.auth import SECRET, Server, bearer, htpasswd, jwks, login, send, si
 from support.client import request
 from support.echo import Echo
 from support.ports import free_port
+from support.size import SCALE, sized
+from support.tokens import RSA
 from support.wait import until
 from support.x509 import issue
 
@@ -72,8 +74,8 @@ def with_long_exponent(key):
 
 
 def test_the_ca_of_a_chain_has_the_same_limits_as_a_signer(nodes):
-    base, chain = rsa.generate_private_key(65537, 3072), []
-    for i in range(7):
+    base, chain = rsa.generate_private_key(65537, 3072) if SCALE else RSA, []
+    for i in range(sized(1, 7)):
         chain.append(issue(f"ca{i}", chain[-1] if chain else None, ca=True, key=with_long_exponent(base)))
     chain.append(issue("signer", chain[-1], key=ec.generate_private_key(ec.SECP256R1())))
     auth = {"jwt": {"publicKeys": "".join(one.pem for one in chain)}}
@@ -122,7 +124,8 @@ def many_sources(node, namespace, address, count):
     return [(host, headers) for host in hosts for headers in tokens]
 
 
-@pytest.mark.parametrize("count, padding", [(1032, 0), (136, 250_000)], ids=["many", "large"])
+@pytest.mark.parametrize("count, padding", [pytest.param(1032, 0, marks=pytest.mark.scale), (136, 250_000)],
+                         ids=["many", "large"])
 def test_the_key_sets_of_a_namespace_displace_only_its_own(make_site, count, padding):
     node = make_site(size=1).owner
     with Server() as idp:

@@ -21,6 +21,7 @@ from support.cluster import make_key
 from support.non_owner import start_sharded
 from support.pki import Pki
 from support.ports import free_port
+from support.tokens import RSA
 from support.wait import until
 
 from support.auth import fixture_nodes, fixture_service  # noqa: F401
@@ -226,7 +227,7 @@ def test_grpc_and_websocket_requests_resume(nodes, service):
 
 def test_jwt_signatures_and_claims(nodes):
     key, stranger, large = (ec.generate_private_key(curve()) for curve in (ec.SECP256R1, ec.SECP256R1, ec.SECP521R1))
-    strong, weak = (rsa.generate_private_key(65537, bits) for bits in (2048, 1024))
+    strong, weak = RSA, rsa.generate_private_key(65537, 1024)
     keys = jwks(e=key, r=strong, w=weak, p=large)
     claims = {"sub": "X-User", "realm.roles": "X-Roles", "https://a.test/n": "X-N", "name": "X-Name", "no": "X-No"}
     apply(nodes, site("jwt", {"jwt": {

@@ -170,6 +170,7 @@ def test_refusals_before_the_filters_have_cors_headers(nodes):
         assert ("Location" in response.headers) == (host == "moved")
 
 
+@pytest.mark.scale
 def test_chromium_can_read_every_refusal(nodes, tmp_path):
     page = f"http://{nodes.web.address}"
     nodes.web.responses["/page"] = (200, [("Content-Type", "text/html")], "<p>page")

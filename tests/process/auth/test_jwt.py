@@ -19,12 +19,18 @@ from support.x509 import issue
 RSA_JWK, EC_JWK = json.loads(jwks(r=RSA, e=EC))["keys"][1:]
 
 
-@pytest.fixture(name="nodes")
-def fixture_nodes(make_site):
-    cluster = make_site()
+@pytest.fixture(name="pair", scope="module")
+def fixture_pair(module_site):
+    cluster = module_site()
     with Server() as cluster.web:
         apply(cluster, backend("web", cluster.web.address))
         yield cluster
+
+
+@pytest.fixture(name="nodes")
+def fixture_nodes(pair):
+    yield pair
+    pair.api.delete("routes", "jwt", expect=(200, 404))
 
 
 def number(value):

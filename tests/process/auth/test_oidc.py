@@ -16,6 +16,7 @@ from support.oidc import MockProvider, Visitor, as_json, query_of
 from support.oidc_host import ProtectedHost
 from support.pki import Pki, server_context
 from support.ports import free_port
+from support.site import LONG_TIMEOUTS
 from support.wait import until
 
 pytestmark = pytest.mark.xdist_group("oidc")
@@ -25,7 +26,8 @@ EMAIL = [{"claim": "email", "header": "X-Email"}]
 @pytest.fixture(scope="module")
 def nodes(module_site):
     cluster = module_site(workers=2)
-    cluster[0].api.put("settings", "default", {"trustedProxies": ["127.0.0.0/8"], "accessLog": {"enabled": True}})
+    cluster[0].api.put("settings", "default", {"trustedProxies": ["127.0.0.0/8"], "accessLog": {"enabled": True},
+                                               "timeouts": LONG_TIMEOUTS})
     return cluster
 
 

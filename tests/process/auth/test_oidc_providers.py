@@ -10,6 +10,7 @@ from support import releases
 from support.echo import ok
 from support.oidc import as_json, query_of
 from support.oidc_host import ProtectedHost
+from support.site import LONG_TIMEOUTS
 from support.wait import until
 
 pytestmark = pytest.mark.xdist_group("oidc_providers")
@@ -21,7 +22,8 @@ OTP = [{"claim": "amr", "values": ["otp"]}]
 @pytest.fixture(scope="module")
 def nodes(module_site):
     cluster = module_site(workers=2)
-    cluster[0].api.put("settings", "default", {"trustedProxies": ["127.0.0.0/8"], "accessLog": {"enabled": True}})
+    cluster[0].api.put("settings", "default", {"trustedProxies": ["127.0.0.0/8"], "accessLog": {"enabled": True},
+                                               "timeouts": LONG_TIMEOUTS})
     return cluster
 
 

@@ -93,7 +93,7 @@ def test_the_proxy_does_not_bypass_the_address_policy(lab):
     assert lab.log.read_text() == log
 
 
-@pytest.mark.parametrize("name", ["setting", "variable"])
+@pytest.mark.parametrize("name", ["setting", pytest.param("variable", marks=pytest.mark.scale)])
 def test_acme_uses_the_proxy_and_ssl_cert_file(lab, name):
     node, seen = getattr(lab, f"with_{name}"), len(tunnels(lab))
     acme_nodes.validate_at(lab.ca, node)
