@@ -16,7 +16,7 @@ from support.h2_site import Endpoint, data, headers
 from support.ports import free_port
 from support.wait import SLOW, until
 
-CHECK = {"type": "Http", "path": "/healthz", "interval": "100ms", "rise": 1, "fall": 1}
+CHECK = {"type": "Http", "path": "/healthz", "interval": "100ms", "timeout": "30s", "rise": 1, "fall": 1}
 STICKY = {"header": "X-Session"}
 FIRST = {"protocol": "Http1", "balance": "First"}
 

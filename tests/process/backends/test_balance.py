@@ -13,6 +13,7 @@ from support import client
 from support.api import backend, documents, route
 from support.ports import free_port
 from support.proxy_driver import Driver, Script, dial, get, quiet_for
+from support.size import sized
 from support.wait import SLOW, until
 
 
@@ -22,7 +23,7 @@ def driver_of():
     made = []
 
     def make(**settings):
-        made.append(Driver(**settings))
+        made.append(Driver(**{"queue_ms": 300_000, **settings}))
         return made[-1]
 
     yield make
@@ -371,7 +372,7 @@ def test_bodies_wait_with_their_requests(driver_of, origins_of):
     (first,) = start(driver, 1)
     until(lambda: origin.held == 1, "the first one is there")
     size = 3_000_000
-    body = bytes(i % 251 for i in range(size))
+    body = (bytes(range(251)) * (size // 251 + 1))[:size]
     wire = dial(driver.port)
     wire.send(f"POST /b HTTP/1.1\r\nHost: a.test\r\nContent-Length: {size}\r\n\r\n")
     sender = threading.Thread(target=wire.send, args=(body,), daemon=True)
@@ -437,13 +438,13 @@ def test_the_limit_is_never_exceeded(driver_of, origins_of):
 
     def work(_):
         wire = dial(driver.port, 30)
-        answers = [get(wire)[0] for _ in range(50)]
+        answers = [get(wire)[0] for _ in range(sized(15, 50))]
         wire.close()
         return answers
 
     with concurrent.futures.ThreadPoolExecutor(24) as pool:
         answers = [status for part in pool.map(work, range(24)) for status in part]
-    assert collections.Counter(answers) == {200: 1200}
+    assert collections.Counter(answers) == {200: 24 * sized(15, 50)}
     assert max(origin.most for origin in origins) == 2
     assert series(driver, "skein_backend_queue_length") == 0
     assert series(driver, "skein_backend_queued_total") > 0
@@ -491,7 +492,7 @@ def test_nothing_is_left_behind_by_changes(driver_of, origins_of):
     for thread in threads:
         thread.start()
     turn = random.Random(1)
-    for _ in range(150):
+    for _ in range(sized(40, 150)):
         some = turn.sample(origins, turn.randrange(0, 5))
         limit = turn.choice([0, 1, 2, 3])
         balance = turn.choice(["random", "least", "rr", "hash"])
@@ -594,7 +595,8 @@ def test_the_time_of_one_try(driver_of, origins_of):
     driver.backend("b", good, slow, balance="rr")
     driver.rule("/", "b", attempts=1, retry_on=4, per_try=int(1000 * SLOW))
     driver.host()
-    assert spread(driver, 4) == {good.address: 4}
+    assert spread(driver, sized(2, 4)) == {good.address: sized(2, 4)}
+    until(lambda: slow.requests, "the slow endpoint was tried")
     slow.gate.set()
 
 

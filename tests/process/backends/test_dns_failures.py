@@ -15,10 +15,11 @@ from support.dns_lab import CHECK, Lab
 from support.name_server import NameServer, Reply, error
 from support.netns import private_network
 from support.pki import Pki, TlsScript, server_context
+from support.size import sized
 from support.wait import until
 
 SRV = "_http._tcp.web"
-RESOLV = "nameserver 127.0.0.53\noptions timeout:1 attempts:1\n"
+RESOLV = f"nameserver 127.0.0.53\noptions timeout:{sized(5, 1)} attempts:1\n"
 SEARCH = RESOLV + "search a.test b.test c.test"
 ENGINES = pytest.mark.parametrize("modules", ["files dns", "files absent dns"], ids=["c-ares", "getaddrinfo"])
 FAULTS = {

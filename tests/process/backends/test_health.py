@@ -9,6 +9,7 @@ from support.api import backend, documents, route
 from support.checked import Checked
 from support.client import Load
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 
 HTTP = {"type": "Http", "path": "/healthz", "interval": "100ms", "intervalDown": "100ms",
@@ -74,7 +75,7 @@ def test_an_http_check_turns_and_back(node, unique, make_checked):
     for origin in (one, two):
         wait_health(node, unique, origin.address, "Up")
     host = f"{unique}.example.com"
-    with Load([node.http_port], host, clients=4) as load:
+    with Load([node.http_port], host, clients=4, pause=sized(0.01, 0)) as load:
         until(lambda: one.count > 5 and two.count > 5, "both serve")
         one.status = 503
         status = wait_health(node, unique, one.address, "Down", "status 503")

@@ -8,6 +8,7 @@ import pytest
 from support.api import backend, documents, route
 from support.checked import Checked
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 
 CHECK = {"type": "Http", "path": "/healthz", "interval": "200ms", "timeout": "5s", "sharing": "Always"}
@@ -26,7 +27,7 @@ def assert_failure_is_detected(nodes):
                               == health for node in nodes), f"the endpoint is {health}", 20)
 
 
-@pytest.mark.parametrize("namespaces", [1, 5, 600])
+@pytest.mark.parametrize("namespaces", sized([5], [1, 5, 600]))
 def test_silent_endpoints_give_up_their_probe_slots(make_cluster, namespaces):
     nodes = make_cluster(1).start()
     with socket.create_server(("127.0.0.1", 0), backlog=1024) as silent:

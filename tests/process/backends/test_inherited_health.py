@@ -19,6 +19,7 @@ from support.cluster import SKEIND
 from support.ports import free_port
 from support.releases import SECOND, skeind_of
 from support.site import Site
+from support.size import sized
 from support.wait import until
 
 CHECK = {"type": "Http", "path": "/healthz", "interval": "2s", "intervalDown": "500ms", "timeout": "20s",
@@ -90,7 +91,7 @@ class HealthSite(Site):
 
     def send(self):
         for node in itertools.cycle(self):
-            if self.done.wait(0.002):
+            if self.done.wait(sized(0.03, 0.002)):
                 return
             try:
                 answers = [node.get(host, timeout=5) for host in HOSTS]
@@ -163,7 +164,7 @@ def eight(*values):
     return pytest.param(8, *values, marks=pytest.mark.long)
 
 
-@pytest.mark.parametrize("size,owners", [(3, None), (3, 1), eight(None), eight(1), eight(2)])
+@pytest.mark.parametrize("size,owners", [*sized([(2, 1)], [(3, None), (3, 1)]), eight(None), eight(1), eight(2)])
 def test_restarts_new_nodes_and_edits(make_site, show, size, owners):
     site = make_site(size + 1)
     *nodes, newcomer = site

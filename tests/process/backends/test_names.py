@@ -15,6 +15,7 @@ from support.client import Load
 from support.cluster import SKEIND, Cluster, _sanitizer_options
 from support.ports import free_port
 from support.mounts import can_mount, own_mounts
+from support.size import sized
 from support.wait import until
 
 CHECK = {"type": "Http", "path": "/healthz", "interval": "100ms", "timeout": "5s"}
@@ -123,7 +124,7 @@ def test_a_name_has_many_addresses_and_they_change(node, unique, make_checked):
     until(lambda: addresses_of(node, unique, key) == [f"127.0.0.2:{port}", f"127.0.0.3:{port}"],
           "both addresses, once each")
     assert {node.get(host).text for _ in range(8)} == {"origin-2", "origin-3"}
-    with Load([node.http_port], host, clients=3) as load:
+    with Load([node.http_port], host, clients=3, pause=sized(0.03, 0)) as load:
         write_hosts(node, {name: ["127.0.0.3", "127.0.0.4"]})
         until(lambda: addresses_of(node, unique, key) == [f"127.0.0.3:{port}", f"127.0.0.4:{port}"],
               "the other addresses")
@@ -134,7 +135,7 @@ def test_a_name_has_many_addresses_and_they_change(node, unique, make_checked):
         until(lambda: "does not resolve any more" in status_of(node, unique, key).get("message", ""),
               "the failure is told")
         assert len(addresses_of(node, unique, key)) == 2
-        more = load.sent + 200
+        more = load.sent + sized(30, 200)
         until(lambda: load.sent >= more, "requests are served meanwhile")
         assert origins[0].count <= before + 3, "an address that left gets requests"
         # One of its addresses is down: the name is up, and the other serves.

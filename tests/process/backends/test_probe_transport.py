@@ -14,7 +14,7 @@ from support.proxy_driver import Script
 from support.wait import until
 
 NAME = "origin.test"
-CHECK = {"type": "Http", "interval": "100ms", "rise": 1, "fall": 1}
+CHECK = {"type": "Http", "interval": "100ms", "timeout": "30s", "rise": 1, "fall": 1}
 
 
 @pytest.fixture(name="node", scope="module")

@@ -95,7 +95,7 @@ def wait_health(cluster, field, wanted):
 
 
 def metric(node, name):
-    return node.api.metrics().get(name)
+    return node.api.metrics(name).get(name)
 
 
 def downs(cluster):
@@ -251,6 +251,7 @@ def test_with_shards_the_owners_look(cluster, field):
     until(only_owners, "the two owners look, and nobody else", 20)
 
 
+@pytest.mark.scale
 @pytest.mark.parametrize("size", [4, pytest.param(8, marks=pytest.mark.long)])
 def test_the_last_node_does_not_leave_its_checks_to_others(make_cluster, size):
     """Gossip probes of dead members fail, so the survivor takes itself for late."""

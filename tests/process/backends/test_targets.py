@@ -13,7 +13,7 @@ from support.ports import free_port
 from support.proxy_driver import Script
 from support.wait import until
 
-PROBE = {"type": "Http", "path": "/health", "interval": "200ms", "rise": 1, "fall": 1}
+PROBE = {"type": "Http", "path": "/health", "interval": "200ms", "timeout": "30s", "rise": 1, "fall": 1}
 
 
 class Server(Script):
