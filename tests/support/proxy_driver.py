@@ -167,9 +167,14 @@ class Wire:
         return part
 
     def exactly(self, count):
-        while len(self.data) < count:
-            if not self.fill():
-                raise EOFError(f"closed after {len(self.data)} of {count} bytes")
+        if len(self.data) < count:
+            self.data = bytearray(self.data)  # appending to bytes takes quadratic time
+            try:
+                while len(self.data) < count:
+                    if not self.fill():
+                        raise EOFError(f"closed after {len(self.data)} of {count} bytes")
+            finally:
+                self.data = bytes(self.data)
         part, self.data = self.data[:count], self.data[count:]
         return part
 

@@ -11,6 +11,7 @@ from support import h2
 from support.api import backend
 from support.cache_site import FRESH, CacheSite, Gate, chunk, head, read, response
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 
 pytestmark = pytest.mark.xdist_group("cache")
@@ -37,7 +38,7 @@ def curl(site, host, *flags, node=0):
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("size", [0, 1000, 32767, 32768, len(LARGE)])
+@pytest.mark.parametrize("size", sized([0, 32767, 300_001], [0, 1000, 32767, 32768, len(LARGE)]))
 @pytest.mark.parametrize("frame", [response, chunked])
 def test_a_hit_has_the_bytes_of_the_miss_on_every_protocol_and_node(site, frame, size):
     host = site.serve(frame(LARGE[:size], FRESH, "X-Own: 1"))
@@ -61,16 +62,16 @@ def test_pipelined_hits_arrive_in_order(site):
 
 
 def test_a_client_that_reads_nothing_holds_no_copy_of_the_body(site):
-    host = site.serve(response(LARGE * 5, FRESH))
+    host = site.serve(response(LARGE * sized(2, 5), FRESH))
     host.get()
     before = site.api.resident_kib()
     peer = h2.Peer(socket.create_connection(("127.0.0.1", site.nodes[0].http_port)), window=0)
     streams = [peer.open(host=host.name) for _ in range(30)]
     peer.until(lambda: all(stream.pairs for stream in streams))
     wires = host.crowd(30)
-    assert site.api.resident_kib() - before < 100_000  # 60 copies have 900 MB
+    assert site.api.resident_kib() - before < 100_000  # 60 copies have 360 MB or more
     peer.close()
-    assert read(wires[0]).body == LARGE * 5
+    assert read(wires[0]).body == LARGE * sized(2, 5)
     for wire in wires:
         wire.sock.close()
 

@@ -10,11 +10,13 @@ import pytest
 from support.api import backend
 from support.cache_site import FRESH, CacheSite, Gate, chunk, head, read, response
 from support.h2_site import Endpoint, data, headers
+from support.size import sized
 from support.wait import until
 
 pytestmark = pytest.mark.xdist_group("cache-collapsing")
 
-BODY = os.urandom(12_000_000)  # more than the sockets buffer
+BODY = os.urandom(sized(6_000_000, 12_000_000))  # more than the sockets buffer
+LONG_LOCK = {"lockTimeout": "5m"}
 
 
 @pytest.fixture(scope="module")
@@ -48,19 +50,20 @@ def leave(site, wire):
 @pytest.mark.parametrize("lines", [(), ("Vary: Accept-Encoding",)])
 def test_a_thousand_misses_on_all_workers_make_one_request(site, lines):
     gate = Gate()
-    host = site.serve(held(gate, response(b"shared", FRESH, *lines)), cache={"lockTimeout": "5m"})
-    wires = host.crowd(1000)
+    host = site.serve(held(gate, response(b"shared", FRESH, *lines)), cache=LONG_LOCK)
+    wires = host.crowd(sized(100, 1000))
     gate.set()
     results = [read(wire) for wire in wires]
     assert {result.body for result in results} == {b"shared"} and len(host.seen) == 1
-    assert sum(result.cache == "fwd=uri-miss; collapsed" for result in results) == 999
+    assert sum(result.cache == "fwd=uri-miss; collapsed" for result in results) == len(wires) - 1
     for wire in wires:
         wire.sock.close()
 
 
 def test_each_variant_makes_one_request(site):
     gate = Gate()
-    host = site.serve(held(gate, lambda request: response(request.fields["x-a"].encode(), FRESH, "Vary: X-A")))
+    host = site.serve(held(gate, lambda request: response(request.fields["x-a"].encode(), FRESH, "Vary: X-A")),
+                      cache=LONG_LOCK)
     crowds = {value: host.crowd(20, "/", f"X-A: {value}") for value in "abc"}
     gate.set()
     for value, wires in crowds.items():
@@ -73,7 +76,7 @@ def test_each_variant_makes_one_request(site):
 def test_uncacheable_responses_do_not_queue(site, status, line):
     first, rest, later = Gate(), Gate(), Gate()
     reply = response(b"own", line, 'ETag: "a"', status=status)
-    host = site.serve(held(first, reply), cache={"lockTimeout": "5m"})
+    host = site.serve(held(first, reply), cache=LONG_LOCK)
     wires = host.crowd(20)
     host.wait_for_requests(1)
     host.respond = held(rest, reply)
@@ -104,14 +107,14 @@ def test_no_request_waits_longer_than_the_lock_timeout(site):
 @pytest.mark.parametrize("first_client", ["stalls", "leaves"])
 def test_a_miss_streams_and_the_others_do_not_depend_on_its_client(site, is_chunked, first_client):
     gate = Gate()
-    host = site.serve(in_two_parts(gate, is_chunked), cache={"lockTimeout": "5m"})
+    host = site.serve(in_two_parts(gate, is_chunked), cache=LONG_LOCK)
     first = host.send(receive_buffer=4096)
     first.until(BODY[990:1000])
-    others = host.crowd(4)
+    others = host.crowd(sized(2, 4))
     if first_client == "leaves":
         leave(site, first)
     gate.set()
-    assert [read(wire).body == BODY for wire in others] == [True] * 4 and len(host.seen) == 1
+    assert [read(wire).body == BODY for wire in others] == [True] * len(others) and len(host.seen) == 1
     first.sock.close()
 
 
@@ -143,7 +146,7 @@ def test_a_body_that_breaks_off_is_neither_stored_nor_delivered_as_complete(site
 
 def test_the_waiters_of_a_failed_revalidation_get_the_stale_response(site):
     gate = Gate()
-    host = site.serve(response(b"old", "Cache-Control: max-age=1, stale-if-error=600", "Age: 5"))
+    host = site.serve(response(b"old", "Cache-Control: max-age=1, stale-if-error=600", "Age: 5"), cache=LONG_LOCK)
     host.get()
     host.respond = held(gate, response(b"down", status=503))
     wires = host.crowd(30)
@@ -242,7 +245,7 @@ def test_waiters_get_a_chunked_body_as_it_arrives_even_if_it_is_too_large(site, 
 def test_an_overflow_without_room_follows_its_slowest_reader_and_frees_everything(site):
     gate = Gate()
     site.api.apply({"kind": "Namespace", "metadata": {"name": "tight"}, "spec": {"cacheBytes": 200_000}})
-    host = site.serve(in_two_parts(gate, True), namespace="tight")
+    host = site.serve(in_two_parts(gate, True), namespace="tight", cache=LONG_LOCK)
     wires = host.crowd(4)
     heads = [wire.head()[1] for wire in wires]
     gate.set()
@@ -257,7 +260,7 @@ def test_an_overflow_without_room_follows_its_slowest_reader_and_frees_everythin
 @pytest.mark.parametrize("prefix, fetches", [("/news/", 1), ("/ho", 2)])
 def test_a_purge_voids_only_the_fetches_below_its_prefix(site, prefix, fetches):
     gate = Gate()
-    host = site.serve(held(gate, response(b"a", FRESH)))
+    host = site.serve(held(gate, response(b"a", FRESH)), cache=LONG_LOCK)
     wires = host.crowd(10, "/home")
     host.wait_for_requests(1)
     site.api.call("POST", "/v1/purge", {"prefixes": [host.name + prefix]}, expect=200)
@@ -276,7 +279,7 @@ def test_waiters_share_the_new_fetch_after_an_http2_304_for_another_version(site
         return headers(request.stream, *fields) + data(request.stream, name.encode())
 
     site.api.apply(backend("versions", site.closing(Endpoint(respond)).address, protocol="Http2"))
-    host = site.serve(b"", to=[{"backend": "versions"}])
+    host = site.serve(b"", to=[{"backend": "versions"}], cache=LONG_LOCK)
     host.get()
     wires = host.crowd(5)
     gate.set()

@@ -21,7 +21,8 @@ PACKAGE = TOP / "build/http-cache-tests/node_modules/http-cache-tests"
 PAGE = TOP / "docs/reference/cache-conformance.md"
 TOTALS = {"required": 157, "optimal": 86}
 
-pytestmark = pytest.mark.skipif(not PACKAGE.exists(), reason="tests/run.sh installs http-cache-tests")
+pytestmark = [pytest.mark.scale,
+              pytest.mark.skipif(not PACKAGE.exists(), reason="tests/run.sh installs http-cache-tests")]
 
 
 def verdicts(*arguments):

@@ -12,6 +12,7 @@ import pytest
 
 from support import h2
 from support.cache_site import CacheSite, chunk, head, read
+from support.size import sized
 from support.wait import until
 
 SIZES = [0, 700, 20_000, 40_000, 150_000, 600_000]
@@ -82,7 +83,7 @@ def browse(site, host, seed, count):
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("requests", [150, pytest.param(3000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("requests", [sized(40, 150), pytest.param(3000, marks=pytest.mark.long)])
 def test_every_client_gets_the_right_body_and_all_memory_returns(make_site, requests):
     site = make_site(CacheSite)
     site.api.apply({"kind": "Settings", "metadata": {"name": "default"},
@@ -91,7 +92,7 @@ def test_every_client_gets_the_right_body_and_all_memory_returns(make_site, requ
     with ThreadPoolExecutor(12) as pool:
         clients = [pool.submit(browse, site, host, seed, requests) for seed in range(12)]
         clients[0].add_done_callback(lambda _: done.set())
-        while not done.wait(1):
+        while not done.wait(sized(0.5, 1)):
             site.change(host, cache={"objectBytes": random.randrange(200_000, 300_000)})
         assert sum(client.result() for client in clients) > 12 * requests * 0.6
     metrics = site.api.metrics()
