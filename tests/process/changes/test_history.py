@@ -204,6 +204,7 @@ def test_records_are_evicted_after_a_slow_write(make_cluster):
     until(lambda: recorded("b2099") and not recorded("b0001"), "the eviction")
 
 
+@pytest.mark.scale
 @pytest.mark.timing
 def test_large_backends(node):
     for count in (3000, 3001, 6000, 1):

@@ -16,10 +16,11 @@ import pytest
 from support.api import documents
 from support.live import Traffic
 from support.ports import free_port
+from support.size import sized
 from support.wait import SLOW, until
 
 NAMESPACE = "live"
-CHANGES = 1000
+CHANGES = sized(50, 1000)
 EXCHANGES = 10  # at least, between two changes
 SECONDS = 240.0  # of changes at most: a quiet machine needs ten
 UNOFFERED = ("not available in this version", "is not a kind")
@@ -349,7 +350,7 @@ class World:
 def test_thousand_changes_lose_nothing(make_cluster, show):
     seed = int(os.environ.get("SKEIN_LIVE_SEED", "20260"))
     rng = random.Random(seed)
-    with Traffic(seed) as traffic:
+    with Traffic(seed, pause=sized((0.3, 1.5), (0.05, 0.3))) as traffic:
         change_and_watch(make_cluster, show, seed, rng, traffic)
 
 
@@ -389,7 +390,7 @@ def change_and_watch(make_cluster, show, seed, rng, traffic):
         if traffic.change % 4 == 0:
             world.check_in_force(node)
         seen = traffic.exchanges + EXCHANGES
-        until(lambda: traffic.exchanges >= seen or traffic.lost, "the connections talk on", pause=0.001)
+        until(lambda: traffic.exchanges >= seen or traffic.lost, "the connections talk on", pause=sized(0.01, 0.001))
         assert not traffic.lost, f"seed {seed}: " + "; ".join(traffic.lost[:5])
     seconds = time.monotonic() - begin
     during = traffic.exchanges - before
@@ -407,4 +408,4 @@ def change_and_watch(make_cluster, show, seed, rng, traffic):
     assert not traffic.lost, f"seed {seed}: " + "; ".join(traffic.lost[:5])
     assert traffic.alive == 200
     assert traffic.change == CHANGES, f"only {traffic.change} changes in {seconds:.0f} s"
-    assert during > 1000
+    assert during > CHANGES

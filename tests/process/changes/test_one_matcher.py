@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from support.site import Site
+from support.size import sized
 from support.wait import until
 from support.x509 import issue
 
@@ -247,7 +248,7 @@ def test_ten_thousand_harmless_edits_are_silent(site):
 
 @pytest.mark.scale
 def test_a_large_host_is_checked_or_reported(site):
-    specs = {"open": {}, **{f"r{i}": regex(f"/p{i}/.*", **DENY) for i in range(1000)}}
+    specs = {"open": {}, **{f"r{i}": regex(f"/p{i}/.*", **DENY) for i in range(sized(200, 1000))}}
     site.write(specs)
     assert site.write({**specs, "new": regex("/new/.*")}) == []
     slow = [document(f"s{i}", regex(f"(/|p|[0-9]|.?)*(.*)*{i}!")) for i in range(300)]
@@ -379,7 +380,7 @@ def test_generated_edits(site, seed):
     rng = random.Random(seed)
     counts: collections.Counter[str] = collections.Counter()
     silent, wrong = [], []
-    for _ in range(10):
+    for _ in range(sized(2, 10)):
         uses_tls = rng.random() < 0.3
         specs = {f"r{i}": draw_route(rng, uses_tls) for i in range(rng.randint(2, 6))}
         if rng.random() < 0.75:
@@ -422,7 +423,7 @@ def draw_policy(rng: random.Random, routes: Specs) -> dict[str, Any]:
 def test_generated_policy_edits(site, seed):
     rng = random.Random(seed)
     openings = 0
-    for _ in range(8):
+    for _ in range(sized(2, 8)):
         routes = {f"r{i}": draw_route(rng, rng.random() < 0.3) for i in range(rng.randint(2, 4))}
         routes["root"] = {"host": HOST, "path": "/", "pathType": "Prefix"}
         policies = {f"policy{i}": draw_policy(rng, routes) for i in range(3)}

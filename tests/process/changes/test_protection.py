@@ -475,6 +475,7 @@ def test_thousands_of_harmless_paths_do_not_warn(node):
     assert TAKES in impact(node, site("hole", "/admin/x"))[0]
 
 
+@pytest.mark.scale
 def test_deletions_on_a_large_host_are_bounded(node):
     clear(node)
     routes = [site(f"r{i}", f"/{i}/", to=[{"backend": "b"}]) for i in range(1500)]

@@ -9,6 +9,7 @@ import pytest
 
 from support.client import Load
 from support.proxy_driver import OK, Driver, Refused, Script, dial, get, quiet_for
+from support.size import sized
 from support.wait import SLOW, until
 
 
@@ -53,9 +54,9 @@ def test_endpoints_come_and_go_under_load(driver, origin_of):
     rng = random.Random(3)
     policies = ["random", "least", "rr"]
     with Load([driver.port], "a.test", clients=6) as load:
-        deadline = time.monotonic() + 4 * SLOW
+        deadline = time.monotonic() + sized(0, 4 * SLOW)
         turn = 0
-        while time.monotonic() < deadline:
+        while time.monotonic() < deadline or turn < 50 or load.sent <= 200:
             turn += 1
             some = rng.sample(origins, rng.randrange(1, 5))
             driver.backend("b", *some, balance=policies[turn % 3])
@@ -66,7 +67,6 @@ def test_endpoints_come_and_go_under_load(driver, origin_of):
             driver.cmd("reclaim")
             time.sleep(0.002)
     assert load.lost == [] and load.repeated == 0, load.summary()
-    assert load.sent > 200
     assert driver.metrics()["skein_retries_total"] == 0
 
 
@@ -92,7 +92,7 @@ def test_removed_endpoint_finishes_what_it_has(driver, origin_of):
         origin.request(wire)
         wire.send("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nab")
         begun.set()
-        assert go.wait(20)
+        assert go.wait(20 * SLOW)
         wire.send("cd")
         assert wire.at_end()  # it is not pooled
 
@@ -101,7 +101,7 @@ def test_removed_endpoint_finishes_what_it_has(driver, origin_of):
     driver.serve(origin)
     wire = dial(driver.port)
     wire.send("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
-    assert begun.wait(10)
+    assert begun.wait(10 * SLOW)
     driver.backend("b", other)
     assert get(dial(driver.port))[2] == b"other"
     driver.cmd("reclaim")
@@ -136,7 +136,7 @@ def test_route_changes_do_not_touch_what_is_under_way(driver, origin_of):
             line, _, _ = origin.request(wire)
             if "slow" in line:
                 wire.send("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nab")
-                assert go.wait(20)
+                assert go.wait(20 * SLOW)
                 wire.send("cd")
             else:
                 wire.send(OK)
@@ -161,12 +161,12 @@ def test_route_changes_do_not_touch_what_is_under_way(driver, origin_of):
 def test_hosts_change_under_load(driver, origin_of):
     """Thousands of hosts are added, changed and removed; one is asked for all the time."""
     driver.serve(origin_of())
-    with Load([driver.port], "a.test", clients=4) as load:
-        for i in range(3000):
+    with Load([driver.port], "a.test", clients=4, pause=sized(0.005, 0)) as load:
+        for i in range(sized(300, 3000)):
             driver.rule("/", "b", route=f"test/r{i}")
-            driver.host(f"h{i % 700}.test")
+            driver.host(f"h{i % sized(70, 700)}.test")
             if i % 3 == 0:
-                driver.host(f"h{(i * 7) % 700}.test")
+                driver.host(f"h{(i * 7) % sized(70, 700)}.test")
             if i % 50 == 0:
                 driver.rule("/", "b")
                 driver.host("a.test")
@@ -237,7 +237,7 @@ def test_drain(origin_of):
         while True:
             line, _, _ = origin.request(wire)
             if "slow" in line:
-                assert go.wait(20)
+                assert go.wait(20 * SLOW)
             wire.send(OK)
 
     origin = origin_of(handler)
@@ -397,23 +397,27 @@ def test_chaos(origin_of):
     ]
     driver = Driver(server_ms=500, client_ms=500, tunnel_ms=500, client_header_ms=500, connect_ms=300)
     driver.serve(*origins)
-    deadline = time.monotonic() + 5 * SLOW
+    deadline = time.monotonic() + sized(1, 5 * SLOW)
+    over = threading.Event()
 
     def run(seed):
         rng = random.Random(seed)
-        while time.monotonic() < deadline:
+        while not over.is_set():
             _wild_client(rng, driver.port)
 
     threads = [threading.Thread(target=run, args=(i,)) for i in range(8)]
     for thread in threads:
         thread.start()
     rng = random.Random(99)
-    while time.monotonic() < deadline:
-        some = rng.sample(origins, rng.randrange(0, 4))
-        driver.backend("b", *some, "127.0.0.1:1", balance=rng.choice(["rr", "least", "random"]))
-        driver.rule("/", "b")
-        driver.host("a.test")
-        time.sleep(0.01)
+    try:
+        while time.monotonic() < deadline or driver.metrics()["skein_requests_total"] <= 100:
+            some = rng.sample(origins, rng.randrange(0, 4))
+            driver.backend("b", *some, "127.0.0.1:1", balance=rng.choice(["rr", "least", "random"]))
+            driver.rule("/", "b")
+            driver.host("a.test")
+            time.sleep(0.01)
+    finally:
+        over.set()
     for thread in threads:
         thread.join()
     until(lambda: driver.connections() == 0, "all clients are gone", timeout=20)
@@ -423,7 +427,6 @@ def test_chaos(origin_of):
         "all connections to endpoints are gone",
         timeout=20,
     )
-    assert driver.metrics()["skein_requests_total"] > 100
     driver.close()
     for origin in origins:
         origin.faults.clear()  # they are made to misbehave

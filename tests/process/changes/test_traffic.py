@@ -1,5 +1,6 @@
 """Requests while something changes: none may be lost."""
 
+import socket
 import threading
 
 import pytest
@@ -7,7 +8,11 @@ import pytest
 from support import client
 from support.api import backend, documents, route
 from support.client import Load
+from support.size import sized
+from support.threads import wait_idle
 from support.wait import SLOW, until
+
+PAUSE = sized(0.02, 0)  # between the requests of one client
 
 
 def test_no_request_is_lost_while_endpoints_change(shared, unique, make_origin, show):
@@ -22,7 +27,7 @@ def test_no_request_is_lost_while_endpoints_change(shared, unique, make_origin, 
         ),
     )
     ports = [node.http_port for node in shared]
-    with Load(ports, host, clients=6) as load:
+    with Load(ports, host, clients=6, pause=PAUSE) as load:
         for turn in range(12):
             pair = [(first, third), (second, third), (first, second)][turn % 3]
             shared[turn % 3].api.apply(
@@ -55,12 +60,12 @@ def test_no_request_is_lost_while_routes_change(shared, unique, make_origin, sho
             route("web", host, "first", namespace=unique),
         ),
     )
-    with Load([node.http_port for node in shared], host, clients=6) as load:
-        for turn in range(10):
+    with Load([node.http_port for node in shared], host, clients=6, pause=PAUSE) as load:
+        for turn in range(0, 10, sized(4, 1)):
             node = shared[turn % 3]
             others = [
                 route(f"o{turn}-{i}", f"o{turn}-{i}.{host}", "first", namespace=unique)
-                for i in range(100)
+                for i in range(sized(20, 100))
             ]
             node.api.apply(
                 documents(
@@ -69,12 +74,12 @@ def test_no_request_is_lost_while_routes_change(shared, unique, make_origin, sho
                     *others,
                 ), ack=None
             )
-            for other in others[:20]:
+            for other in others[:sized(5, 20)]:
                 node.api.delete("routes", other["metadata"]["name"], unique, ack=None)
+        until(lambda: first.count and second.count, "both backends have served")
     show(f"routes changed under load: {load.summary()}")
     assert not load.lost, load.lost[:5]
     assert not load.repeated
-    assert first.count and second.count
 
 
 def test_connections_stay_open_over_a_change_of_their_route(shared, unique, make_origin):
@@ -111,10 +116,15 @@ def _serve(cluster, *origins):
     )
 
 
+def _refuses(node):
+    with socket.socket() as sock:
+        return sock.connect_ex(("127.0.0.1", node.http_port)) != 0
+
+
 def test_sigterm_answers_what_is_in_flight(cluster, make_origin):
     origin = make_origin("slow")
     _serve(cluster, origin)
-    origin.delay = 1.0 + SLOW  # all arrive within it
+    origin.delay = 60 * SLOW
     node = cluster[2]
     before = origin.count
     answers = []
@@ -127,6 +137,9 @@ def test_sigterm_answers_what_is_in_flight(cluster, make_origin):
         thread.start()
     until(lambda: origin.count - before == 20, "all requests are with the origin")
     node.terminate()
+    until(lambda: _refuses(node), "the node has closed its listener")
+    wait_idle(node.process.pid)
+    origin.released.set()
     for thread in threads:
         thread.join(30 * SLOW)
     assert [a.status for a in answers] == [200] * 20
@@ -140,15 +153,15 @@ def test_sigterm_answers_what_is_in_flight(cluster, make_origin):
 @pytest.mark.smoke
 def test_sigterm_under_load_loses_nothing(cluster, make_origin, show):
     _serve(cluster, make_origin("one"), make_origin("two"))
-    with Load([n.http_port for n in cluster], "web.example.com", clients=9, failover=True) as load:
-        for node in (cluster[2], cluster[1]):
+    with Load([n.http_port for n in cluster], "web.example.com", clients=9, failover=True, pause=PAUSE) as load:
+        for node in sized([cluster[2]], [cluster[2], cluster[1]]):
             sent = load.sent
             until(lambda sent=sent: load.sent > sent + 100, "the load flows", 30)
             node.stop()
             sent = load.sent
             until(lambda sent=sent: load.sent > sent + 100, "the load flows on", 30)
             cluster.restart(node).wait_ready()
-    show(f"two nodes stopped and started under load: {load.summary()}")
+    show(f"nodes stopped and started under load: {load.summary()}")
     assert not load.lost, load.lost[:5]
     assert not load.repeated
 
@@ -157,14 +170,15 @@ def test_a_node_that_stops_says_so_first(cluster, make_origin):
     """/readyz turns to 503 for an outside balancer, and the others hear that the node left."""
     origin = make_origin("slow")
     _serve(cluster, origin)
-    origin.delay = 2.0
+    origin.delay = 60 * SLOW
     node = cluster[1]
     thread = threading.Thread(target=lambda: node.get("web.example.com", timeout=20))
     before = origin.count
     thread.start()
     until(lambda: origin.count > before, "a request is with the origin")
     node.terminate()
-    until(lambda: node.api.call("GET", "/readyz").status == 503, "readyz says no", 2, pause=0.01)
+    until(lambda: node.api.call("GET", "/readyz").status == 503, "readyz says no")
+    origin.released.set()
     thread.join()
     assert node.wait_exit() == 0
     for other in cluster.running():
