@@ -10,6 +10,7 @@ import pytest
 from support.api import backend, documents, route
 from support.cluster import SKEINCTL, skeinctl
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 
 
@@ -178,7 +179,8 @@ def test_top(shared):
 def test_a_manifest_is_deleted_at_once(shared, space):
     """Above what one request may hold, in parts."""
     node = shared[0]
-    objects = [route(f"r{i}", f"r{i}.{space}.example.com", "own", namespace=space) for i in range(600)]
+    numbers = range(sized(580, 0), 600)
+    objects = [route(f"r{i}", f"r{i}.{space}.example.com", "own", namespace=space) for i in numbers]
     manifest = documents(backend("own", "127.0.0.1:4001", "127.0.0.1:4002", namespace=space), *objects)
     absent = manifest + "\n---\n" + documents(route("absent", "x.example.com", "own", namespace=space))
     ok(node.ctl("apply", "-f", "-", stdin=manifest))

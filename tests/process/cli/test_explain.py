@@ -9,6 +9,7 @@ from support.api import backend, documents, route
 from support.cluster import Cluster
 from support.non_owner import start_sharded
 from support.proxy_driver import OK, Script, Wire
+from support.size import SCALE
 from support.wait import until
 
 LIMITS = {"bodyBytes": 20, "headerCount": 32, "headerBytes": 4096, "uriBytes": 1024}
@@ -37,6 +38,7 @@ REQUESTS = [
     ("GET", "/a", ["X-Forwarded-For: 127.0.0.2", "Skein-Hops: 99"]),
     ("GET", "/a", ["X-Big: " + "x" * 3000]), ("GET", "/a", ["X-Big: " + "x" * 5000]), ("GET", "/a", ["A: b"] * 40),
 ]
+SAMPLE = [REQUESTS[i] for i in (4, 6, 13, 16)]  # their results depend most on the route
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname = False
 TLS.verify_mode = ssl.CERT_NONE
@@ -88,7 +90,8 @@ def test_explain_agrees_with_real_requests(nodes, settings):
     seen, wrong = set(), []
     for node in nodes:
         for scheme, name in targets:
-            for method, path, headers in REQUESTS:
+            is_sampled = not SCALE and (scheme, name) != ("http", "open")
+            for method, path, headers in SAMPLE if is_sampled else REQUESTS:
                 explained = explain(node, f"{scheme}://{name}.test:80{path}", method=method, headers=headers)
                 status = real_status(node, scheme, f"{name}.test", method, path, headers)
                 seen.add(status)

@@ -8,6 +8,7 @@ import pytest
 from support.api import backend, documents, route
 from support.cluster import skeinctl
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 
 LONG = os.environ.get("SKEIN_LONG") == "1"
@@ -64,11 +65,12 @@ def test_a_missing_key_is_an_error_outside_an_export(fresh):
 @pytest.mark.timing
 def test_a_large_backend_is_one_write(make_cluster, fresh):
     first, second = make_cluster(2).start()
-    for port, counts in ((9, "20000 created"), (10, "20000 created, 20000 deleted")):
-        assert counts in run(first, "apply", documents(idle_backend(20000, port))).stdout
+    size = sized(600, 20000)
+    for port, counts in ((9, f"{size} created"), (10, f"{size} created, {size} deleted")):
+        assert counts in run(first, "apply", documents(idle_backend(size, port))).stdout
     exported = export(first)
     until(lambda: export(second) == exported, "the peer has every endpoint", 120, pause=0.5)
-    assert "20000 created" in run(fresh(), "apply", exported).stdout
+    assert f"{size} created" in run(fresh(), "apply", exported).stdout
     second.ctl("delete", "backend", "web").check_returncode()
     until(lambda: not first.api.list("endpoints", "?limit=1"), "the peer has no endpoint left", 120)
 

@@ -3,6 +3,7 @@
 import pytest
 
 from support.cluster import run_skeind, skeinctl
+from support.size import sized
 
 COUNT = 200000
 NESTED = {"lists": "[" * COUNT, "value": "a: " + "[" * COUNT, "maps": "a: " + "{a: " * COUNT, "blocks": "- " * COUNT,
@@ -33,4 +34,5 @@ def test_many_anchors_aliases_and_directives(tmp_path):
     for text in (tags(50000), "a: [" + "".join(f"&a{number} 1," for number in range(90000)) + "]", aliases):
         assert "more than 100 anchors" in settings_error(tmp_path, text)
     for end in ("\n", "\r", "\x85", "\u2028"):
-        assert "%TAG is not accepted" in skeinctl("validate", "-f", "-", stdin=tags(500000, end)).stderr
+        text = tags(sized(5000, 500000), end)
+        assert "%TAG is not accepted" in skeinctl("validate", "-f", "-", stdin=text).stderr

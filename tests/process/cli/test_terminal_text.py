@@ -57,6 +57,7 @@ def test_escaping_keeps_the_meaning_of_json_and_yaml(node):
         assert node.ctl("diff", "-f", "-", stdin=node.ctl(*words.split()).stdout).returncode == 0, words
 
 
+@pytest.mark.scale
 @pytest.mark.timing
 def test_the_dashboard_shows_control_characters_as_escapes(node, tmp_path):
     page = subprocess.run(
