@@ -6,10 +6,23 @@ import ssl
 import subprocess
 import threading
 import time
+from datetime import datetime, timedelta, timezone
+from ipaddress import ip_address
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from support.proxy_driver import Script
+from support.wait import SLOW
 
 PAST = ("20200101000000Z", "20200201000000Z")
+_USAGES = {"serverAuth": x509.OID_SERVER_AUTH, "clientAuth": x509.OID_CLIENT_AUTH}
+_SIGNING = x509.KeyUsage(
+    key_cert_sign=True, crl_sign=True, digital_signature=False, content_commitment=False, key_encipherment=False,
+    data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False)
 
 
 class Leaf:
@@ -21,83 +34,58 @@ class Leaf:
 
 
 class Pki:
-    """Certificates made with the openssl command in a folder; each is made once."""
+    """Certificates in a folder; each is made once."""
 
     def __init__(self, folder):
         self.folder = str(folder)
         self.made = {}
         self.serial = 1000
+        self._signers = {}
 
-    def _openssl(self, *words):
-        done = subprocess.run(("openssl",) + words, cwd=self.folder, capture_output=True,
-                              text=True, check=False)
-        assert done.returncode == 0, f"openssl {words[0]}: {done.stderr[-400:]}"
-
-    def _path(self, label, what):
-        return os.path.join(self.folder, f"{label}.{what}.pem")
-
-    def _key(self, label, kind="ec"):
-        path = self._path(label, "key")
-        options = {"ec": ("-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256"),
-                   "rsa": ("-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048")}[kind]
-        self._openssl("genpkey", *options, "-out", path)
-        return path
+    def _issue(self, label, name, period, extensions, signer=None, kind="ec"):
+        """extensions: pairs of a value and whether it is critical. Without a signer, the result is a root CA."""
+        key = rsa.generate_private_key(65537, 2048) if kind == "rsa" else ec.generate_private_key(ec.SECP256R1())
+        subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
+        issuer, issuer_key = self._signers[signer] if signer else (subject, key)
+        self.serial += bool(signer)
+        builder = x509.CertificateBuilder(issuer, subject, key.public_key(),
+                                          self.serial if signer else x509.random_serial_number(), *period)
+        for extension in (*extensions, (x509.BasicConstraints(not signer, None), not signer),
+                          (x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False),
+                          (x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()), False)):
+            builder = builder.add_extension(*extension)
+        made = Leaf(*(os.path.join(self.folder, f"{label}.{what}.pem") for what in ("cert", "key")))
+        Path(made.cert).write_bytes(builder.sign(issuer_key, hashes.SHA256()).public_bytes(Encoding.PEM))
+        Path(made.key).touch(0o600)
+        Path(made.key).write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+        self.made[label], self._signers[made] = made, (subject, key)
+        return made
 
     def authority(self, name="good"):
         label = f"ca-{name}"
-        if label not in self.made:
-            key = self._key(label)
-            cert = self._path(label, "cert")
-            self._openssl("req", "-x509", "-new", "-key", key, "-subj", f"/CN=test {name}",
-                          "-addext", "keyUsage=critical,keyCertSign,cRLSign", "-days", "30", "-out", cert)
-            self.made[label] = Leaf(cert, key)
-        return self.made[label]
+        return self.made.get(label) or self._issue(label, f"test {name}", _next_days(30), [(_SIGNING, True)])
 
     def leaf(self, *names, ca="good", label=None, kind="ec", span=None, usage="serverAuth"):
         """Signed by an authority; names may be DNS names or IP addresses. span: (from, to)."""
         label = label or f"{ca}-{kind}-{names[0]}".replace("*", "any")
         if label in self.made:
             return self.made[label]
-        signer = self.authority(ca)
-        key, cert = self._key(label, kind), self._path(label, "cert")
-        request, extras = self._path(label, "csr"), self._path(label, "ext")
-        self._openssl("req", "-new", "-key", key, "-subj", f"/CN={names[0]}", "-out", request)
-        alternatives = [f"IP:{n}" if n.replace(".", "").isdigit() else f"DNS:{n}" for n in names]
-        with open(extras, "w", encoding="ascii") as file:
-            file.write(f"[leaf]\nsubjectAltName={','.join(alternatives)}\n"
-                       f"basicConstraints=CA:FALSE\nextendedKeyUsage={usage}\n")
-        self.serial += 1
-        if span is None:
-            self._openssl("x509", "-req", "-in", request, "-CA", signer.cert, "-CAkey", signer.key,
-                          "-set_serial", str(self.serial), "-days", "20", "-extfile", extras,
-                          "-extensions", "leaf", "-out", cert)
-        else:
-            self._dated(request, extras, signer, cert, span)
-        self.made[label] = Leaf(cert, key)
-        return self.made[label]
-
-    def _dated(self, request, extras, signer, cert, span):
-        """Only `openssl ca` takes dates in Debian 12's version."""
-        index = os.path.join(self.folder, f"index-{self.serial}")
-        config = os.path.join(self.folder, f"ca-{self.serial}.cnf")
-        with open(index, "w", encoding="ascii"):
-            pass
-        with open(config, "w", encoding="ascii") as file:
-            file.write(f"[ca]\ndefault_ca=d\n[d]\ndatabase={index}\nnew_certs_dir={self.folder}\n"
-                       "rand_serial=yes\ndefault_md=sha256\npolicy=p\nunique_subject=no\n"
-                       "[p]\ncommonName=supplied\n")
-        self._openssl("ca", "-batch", "-notext", "-config", config, "-in", request,
-                      "-cert", signer.cert, "-keyfile", signer.key, "-startdate", span[0],
-                      "-enddate", span[1], "-extfile", extras, "-extensions", "leaf", "-out", cert)
+        period = [datetime.strptime(one, "%Y%m%d%H%M%SZ") for one in span] if span else _next_days(20)
+        alternatives = [x509.IPAddress(ip_address(name)) if name.replace(".", "").isdigit() else x509.DNSName(name)
+                        for name in names]
+        extensions = [(x509.SubjectAlternativeName(alternatives), False),
+                      (x509.ExtendedKeyUsage([_USAGES[usage]]), False)]
+        return self._issue(label, names[0], period, extensions, self.authority(ca), kind)
 
     def self_signed(self, name):
-        label = f"self-{name}"
-        if label not in self.made:
-            key, cert = self._key(label), self._path(label, "cert")
-            self._openssl("req", "-x509", "-new", "-key", key, "-subj", f"/CN={name}", "-days", "9",
-                          "-addext", f"subjectAltName=DNS:{name}", "-out", cert)
-            self.made[label] = Leaf(cert, key)
-        return self.made[label]
+        label, names = f"self-{name}", x509.SubjectAlternativeName([x509.DNSName(name)])
+        return self.made.get(label) or self._issue(label, name, _next_days(9), [(names, False)])
+
+
+def _next_days(count):
+    """Starts a second early, because verifiers read a coarser clock."""
+    start = datetime.now(timezone.utc).replace(tzinfo=None) - timedelta(seconds=1)
+    return start, start + timedelta(days=count)
 
 
 def server_context(leaf, version=None, client_ca=None):
@@ -204,7 +192,7 @@ class TlsNginx:
             self.process = subprocess.Popen(
                 ["/usr/sbin/nginx", "-p", self.folder, "-e", "error.log", "-c", "nginx.conf"],
                 stdout=log, stderr=log, stdin=subprocess.DEVNULL)
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + 10 * SLOW
         while True:
             try:
                 socket.create_connection(("127.0.0.1", port), timeout=1).close()

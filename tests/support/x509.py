@@ -3,13 +3,14 @@
 import base64
 import dataclasses
 import datetime
+import functools
 import pathlib
 import subprocess
 from typing import Any, Optional, Sequence
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509 import ocsp
 
 from support.api import backend, documents, route
@@ -64,6 +65,12 @@ def issue(name: str, issuer: Optional[Identity] = None, *, ca: bool = False, key
     pem = cert.public_bytes(PEM).decode()
     key_pem = key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode()
     return Identity(cert, key, pem, key_pem, pem + issuer.chain if issuer else "")
+
+
+@functools.cache
+def costly_key(bits: int = 4096) -> Any:
+    """An RSA key, whose signatures take long. Generating it takes far longer, so tests share it."""
+    return rsa.generate_private_key(65537, bits)
 
 
 def crl(issuer: Identity, *revoked: Identity, expires: float = 30 * DAY) -> str:
