@@ -15,6 +15,7 @@ from typing import Any
 
 from support.api import backend
 from support.ports import free_port
+from support.size import sized
 from support.wait import SLOW, until
 
 udp_backend = functools.partial(backend, protocol="Udp")
@@ -146,9 +147,9 @@ class DnsLoad:
             for number in itertools.takewhile(lambda _: not self._over.is_set(), itertools.cycle(range(65536))):
                 with contextlib.nullcontext(kept) if keeps_socket else Client(self.host, self.port) as client:
                     self._query(client, number)
-                time.sleep(0.004)
+                time.sleep(sized(0.04, 0.004))
 
-    def wait_for_more(self, count: int = 100) -> None:
+    def wait_for_more(self, count: int = sized(20, 100)) -> None:
         goal = self.answered + count
         until(lambda: self.answered >= goal or self.lost, "queries are answered", 30)
 

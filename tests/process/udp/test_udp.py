@@ -232,7 +232,7 @@ def ignore(site, *sources):
 def test_new_flows_avoid_a_silent_endpoint(node, site):
     servers = {name: site.server(name) for name in (b"1", b"2")}
     site.endpoints(*servers.values(), balance="Source")
-    site.route(responses=1, idleTimeout="1s")
+    site.route(responses=1, idleTimeout="3s")
     kept = site.client("127.8.0.1")
     silent = kept.ask()
     other, = set(servers) - {silent}
@@ -247,7 +247,7 @@ def test_new_flows_avoid_a_silent_endpoint(node, site):
 
 def test_one_client_cannot_take_an_endpoint_from_others(node, site):
     site.endpoints(site.server(b"1"), site.server(b"2"), balance="First", passiveCheck={"failures": 1})
-    site.route(responses=1, idleTimeout="1s")
+    site.route(responses=1, idleTimeout="3s")
     ignore(site, *8 * ["127.8.0.1"])
     assert site.client("127.8.0.1").ask() == b"2"
     assert site.client("127.8.0.2").ask() == b"1"

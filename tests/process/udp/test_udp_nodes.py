@@ -17,6 +17,7 @@ from support.netns import private_network
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.service_manager import Manager
+from support.size import sized
 from support.threads import frozen_worker, stopped
 from support.udp import DNS_ANSWER, DNS_NAME, Client, DnsLoad, Server, dig, dnsmasq, dropped, udp_backend
 from support.upgrade import Generations, Process, install, start_installed
@@ -220,7 +221,7 @@ def test_upgrades_of_an_owner_and_a_non_owner_lose_no_query(make_cluster, stack,
           "the owner serves")
     generations = [stack.enter_context(contextlib.closing(Generations(node.data))) for node in cluster]
     with DnsLoad(front.tcp_host, port) as load:
-        for processes in 2 * generations:
+        for processes in sized(1, 2) * generations:
             load.wait_for_more()
             processes.upgrade()
             assert processes[-2].exits()
@@ -366,7 +367,7 @@ def test_flows_keep_their_source_port_through_upgrades(make_cluster, stack, serv
                 assert response == data
             return processes.current_pid() != previous.pid
 
-        until(exchange, "a new process takes over", 30, pause=0)
+        until(exchange, "a new process takes over", 30, pause=sized(0.01, 0))
         processes.append(Process(processes.current_pid()))
         assert previous.exits()
         for name, client in clients.items():  # the endpoint speaks first
