@@ -51,7 +51,8 @@ def crash_by_write(node, items, query="", headers=None):
     assert node.wait_exit() != 0
 
 
-@pytest.mark.parametrize("marker, skip", [("abort", "0"), ("segv", "1"), ("hang", "0")],
+@pytest.mark.parametrize("marker, skip", [("abort", "0"), ("segv", "1"),
+                                          pytest.param("hang", "0", marks=pytest.mark.scale)],
                          ids=["validation", "data-plane", "hang"])
 def test_a_stored_route_is_closed_until_it_is_corrected(make_cluster, origin, marker, skip):
     cluster, bad = make_cluster(1), pattern_route(marker=marker)
@@ -174,6 +175,7 @@ def test_a_write_that_crashes_after_it_is_stored_is_refused_too(make_cluster):
     assert "crashed" in node.api.apply([pattern_route("renamed")], expect=422).text
 
 
+@pytest.mark.scale
 def test_a_large_write_that_hangs_the_thread_pool_is_refused_afterwards(make_cluster):
     node = start_faulty(make_cluster(1)[0]).wait_ready()
     items = [*[route(f"r{i}", f"r{i}.test", "echo") for i in range(300)], pattern_route(marker="hang")]

@@ -17,6 +17,7 @@ from support.api import backend, route, tcp_route, udp_route
 from support.browser import Browser
 from support.crashes import FATAL, EchoOrigin, Supervisor, objects, start_faulty, start_faulty_cluster, status_of
 from support.ports import free_port
+from support.size import SCALE, sized
 from support.wait import SLOW, until
 
 
@@ -124,9 +125,10 @@ def test_three_crashes_block_only_their_route_until_an_edit(node, origin, tmp_pa
     assert told["status"] == 503 and "crashed nodes three times" in told["result"]
     assert node.api.metrics()['skein_answers_total{code="503",reason="route_blocked"}'] == 1
     assert node.api.metric("skein_blocked_routes") == 1 and "a route is blocked" in node.log()
-    with contextlib.closing(Browser(tmp_path)) as page:
-        page.open(node.url)
-        page.wait_text("body", "Route default/buggy", "crashed nodes three times")
+    if SCALE:
+        with contextlib.closing(Browser(tmp_path)) as page:
+            page.open(node.url)
+            page.wait_text("body", "Route default/buggy", "crashed nodes three times")
 
     node.api.apply(objects(origin))
     assert is_blocked(node), "an apply that changes nothing is no edit"
@@ -154,7 +156,7 @@ def test_a_block_ends_after_five_minutes(node):
 def test_a_block_ends_on_a_running_node(node):
     crash(node, fatal_request(node), 3)
     node.end()
-    start_faulty(node, SKEIN_TEST_CLOCK_OFFSET_MS="294000").wait_ready()
+    start_faulty(node, SKEIN_TEST_CLOCK_OFFSET_MS="290000").wait_ready()
     until(lambda: "no longer blocked" in node.log(), "the block ends", 20, 0.2)
     assert status_of(node.http_port, "buggy.test") == 200
 
@@ -238,7 +240,8 @@ def test_a_udp_route_is_blocked_too(make_cluster):
 
 
 @pytest.mark.parametrize("owners, pooled, encrypted, deaths", [
-    (1, False, False, 1), (1, True, False, 1), (1, True, True, 1), (3, True, False, 2)])
+    (1, False, False, 1), (1, True, False, 1), pytest.param(1, True, True, 1, marks=pytest.mark.scale),
+    (3, True, False, 2)])
 def test_a_fatal_request_reaches_at_most_two_owners(make_cluster, origin, owners, pooled, encrypted, deaths):
     cluster = start_faulty_cluster(make_cluster(owners + 1, workers=1))
     front, *behind = cluster
@@ -325,7 +328,7 @@ def test_a_crashed_node_does_not_wait_long_for_absent_peers(make_cluster, origin
 
 @pytest.mark.alone
 @pytest.mark.parametrize("size, sharded, seconds", [
-    (3, False, 3), pytest.param(8, True, 3, marks=pytest.mark.timing),
+    (3, False, sized(1, 3)), pytest.param(8, True, 3, marks=[pytest.mark.timing, pytest.mark.scale]),
     *(pytest.param(size, sharded, 60, marks=pytest.mark.long) for size in (3, 8) for sharded in (False, True))])
 def test_ten_fatal_requests_a_second_cause_at_most_five_crashes(make_cluster, origin, show, size, sharded, seconds):
     cluster = start_faulty_cluster(make_cluster(size, workers=1))

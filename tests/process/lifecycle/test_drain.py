@@ -9,6 +9,7 @@ from support.api import backend, documents, route
 from support.cluster import Cluster
 from support.origin import Origin
 from support.proxy_driver import Wire
+from support.size import sized
 from support.wait import SLOW, until
 
 SOON = ("--cluster.ownerJoin", "300ms", "--cluster.ownerLoss", "300ms")
@@ -60,7 +61,7 @@ def undrain(via, name):
 
 
 def connect(node):
-    return Wire(socket.create_connection(("127.0.0.1", node.http_port), timeout=20))
+    return Wire(socket.create_connection(("127.0.0.1", node.http_port), timeout=20 * SLOW))
 
 
 def ask(wire):
@@ -90,7 +91,7 @@ class Clients(threading.Thread):
         self.start()
 
     def run(self):
-        while not self.over.is_set():
+        while not self.over.wait(sized(0.02, 0)):
             for i, wire in enumerate(self.wires):
                 try:
                     self.asked += 1

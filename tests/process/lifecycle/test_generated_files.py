@@ -14,6 +14,7 @@ import pytest
 from support.api import backend, documents
 from support.cluster import SKEINCTL, SKEIND, run_skeind, skeinctl
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 from support.x509 import issue
 
@@ -38,8 +39,8 @@ def fixture_node(make_cluster: Any) -> Any:
 def start_with_tls(node: Any, *flags: str, **options: Any) -> str:
     """Returns the certificate that the admin API presents."""
     node.start(extra=flags, **options)
-    until(lambda: not node.is_running() or skeinctl("cluster", server=f"unix://{node.socket}").returncode == 0,
-          "the node starts")
+    until(lambda: not node.is_running() or ssl.get_server_certificate(("127.0.0.1", node.admin_port))
+          and skeinctl("cluster", server=f"unix://{node.socket}").returncode == 0, "the node starts")
     assert node.is_running(), node.log_tail()
     return ssl.get_server_certificate(("127.0.0.1", node.admin_port))
 
@@ -48,7 +49,7 @@ def pem_files(node: Any) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in pathlib.Path(node.data).glob("admin-*")}
 
 
-@pytest.mark.parametrize("case", DAMAGE)
+@pytest.mark.parametrize("case", sized(["truncated certificate", "another key"], DAMAGE))
 def test_damaged_admin_certificate_is_generated_again(node: Any, case: str) -> None:
     first = start_with_tls(node, *SELF_SIGNED)
     node.kill()
@@ -103,7 +104,7 @@ def test_files_of_the_operator_are_never_replaced(node: Any, how: str) -> None:
     assert pem_files(node) == before
 
 
-@pytest.mark.parametrize("length", [0, 240])
+@pytest.mark.parametrize("length", sized([240], [0, 240]))
 def test_development_key_is_replaced_only_without_a_database(tmp_path_factory: Any, length: int) -> None:
     state = tmp_path_factory.mktemp("dev")
     key = state / "skein-dev" / "cluster.key"

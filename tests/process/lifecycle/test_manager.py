@@ -12,6 +12,7 @@ from support.cluster import Node, make_key
 from support.origin import Origin
 from support.ports import free_port
 from support.service_manager import Manager
+from support.size import sized
 from support.wait import SLOW, until
 
 
@@ -48,7 +49,7 @@ class Callers(threading.Thread):
         self.over = threading.Event()
 
     def run(self):
-        while not self.over.is_set():
+        while not self.over.wait(sized(0.03, 0)):
             try:
                 assert client.request(self.port, "GET", "/", headers={"Host": "held.test"},
                                       timeout=30, host=self.host).status == 200
@@ -58,7 +59,7 @@ class Callers(threading.Thread):
 
 
 def restart_under_load(manager, node, first, origin):
-    """first: what the manager holds at the start. Two restarts; what was lost, on both ports."""
+    """first: what the manager holds at the start. What the restarts lost, on both ports."""
     port = free_port()
     manager.start(node, first)
     node.api.apply(documents(backend("b", origin.address), route("r", "held.test", "b"),
@@ -69,15 +70,15 @@ def restart_under_load(manager, node, first, origin):
                2 * [("127.0.0.1", node.http_port), (node.tcp_host, port)]]
     for caller in callers:
         caller.start()
-    for _ in range(2):
+    for _ in range(sized(1, 2)):
         served = sum(caller.served for caller in callers)
-        until(lambda: sum(caller.served for caller in callers) > served + 40, "under load")
+        until(lambda: sum(caller.served for caller in callers) > served + sized(12, 40), "under load")
         node.process.send_signal(signal.SIGTERM)
         assert node.process.wait(30 * SLOW) == 0
         assert "STOPPING=1" in manager.hear()
         manager.start(node, first + manager.held())
     served = sum(caller.served for caller in callers)
-    until(lambda: sum(caller.served for caller in callers) > served + 40, "served again")
+    until(lambda: sum(caller.served for caller in callers) > served + sized(12, 40), "served again")
     for caller in callers:
         caller.over.set()
     for caller in callers:

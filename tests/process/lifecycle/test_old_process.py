@@ -13,6 +13,7 @@ from support.api import address_list, backend, documents, tcp_route
 from support.checked import Checked
 from support.ports import free_port
 from support.cluster import Cluster
+from support.size import sized
 from support.upgrade import Generations, TunnelOrigin, echoes, open_tunnel
 from support.wait import until
 
@@ -116,7 +117,7 @@ def test_old_process_ends_its_connections_if_it_cannot_read_the_bans(make_site):
     assert site.served(new_address(), ("http1",)) == {True}
 
 
-@pytest.mark.parametrize("event", ["upgrade", "stop"])
+@pytest.mark.parametrize("event", sized(["upgrade"], ["upgrade", "stop"]))
 def test_close_on_down_applies_without_the_votes_of_peers(tmp_path, event):
     with contextlib.ExitStack() as stack:
         node, *peers = cluster = Cluster(tmp_path, 3)
@@ -150,7 +151,7 @@ def test_close_on_down_applies_without_the_votes_of_peers(tmp_path, event):
         assert processes[0].exits() and "connections_cut=0" in node.log()
 
 
-@pytest.mark.parametrize("event", ["upgrade", "stop"])
+@pytest.mark.parametrize("event", sized(["stop"], ["upgrade", "stop"]))
 def test_connections_that_a_timeout_aborts_are_logged_as_ended_by_the_proxy(make_site, event):
     site = make_site(HastySite, size=1)
     processes, source = site.closing(Generations(site.owner.data)), new_address()

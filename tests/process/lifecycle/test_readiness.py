@@ -51,6 +51,7 @@ def test_hung_worker(make_cluster):
 
 
 @pytest.mark.timing
+@pytest.mark.scale
 def test_hung_worker_hands_over_its_virtual_address():
     with contextlib.closing(Lab(BIN, count=2)) as lab:
         lab.start_routers()

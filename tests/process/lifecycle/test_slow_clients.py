@@ -5,16 +5,17 @@ import socket
 import pytest
 
 from support.proxy_driver import quiet_for
+from support.size import sized
 from support.slow_site import HOST, SlowSite
 from support.wait import until
 
 
-@pytest.mark.parametrize("event", ["upgrade", "drain"])
+@pytest.mark.parametrize("event", sized(["upgrade"], ["upgrade", "drain"]))
 def test_a_process_ends_only_when_its_clients_have_everything(make_site, event):
     site = make_site(SlowSite, start=False, round_trip_ms=40).start(extra=("--node.drainTimeout", "5m"))
     site.limit_windows(16_000)
     site.responding.clear()
-    downloads = site.start_downloads(200_000)
+    downloads = site.start_downloads(sized(80_000, 200_000))
     site.link.configure(round_trip_ms=40, rate_bits=3_500_000, queue_bytes=400_000)
     site.responding.set()
     processes = getattr(site, event)()
@@ -35,6 +36,7 @@ def test_an_undelivered_response_counts_as_cut(make_site):
     assert site.connections_cut() == [1]
 
 
+@pytest.mark.scale
 def test_steady_readers_outlast_every_timeout(make_site):
     """Each client gets about 125 kB/s, so its socket reports room only every eight seconds."""
     site = make_site(SlowSite, round_trip_ms=200)

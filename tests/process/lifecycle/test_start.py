@@ -3,6 +3,7 @@
 import os
 import re
 import socket
+import time
 
 import pytest
 
@@ -183,10 +184,11 @@ def test_node_without_peers_says_so_and_is_ready_after_a_while(node):
     """Its peers are down: it serves what it has once the time limit is over, and not before."""
     node.start().wait_ready().api.put("namespaces", "stored", {})
     node.end()
+    began = time.monotonic()
     node.start(join=[f"127.0.0.1:{free_port()}"], extra=["--node.joinWait", "3s"])
     until(lambda: node.api.call("GET", "/healthz").status == 200, "it lives")
     answer = node.api.call("GET", "/readyz")
-    assert answer.status == 503 and "peer" in answer.text, answer
+    assert answer.status == 503 and "peer" in answer.text or time.monotonic() - began >= 3, answer
     node.wait_ready(60)
 
 

@@ -10,6 +10,7 @@ from support import client, h3, quic, udp
 from support.api import backend, documents, route, tcp_route, udp_route
 from support.netns import private_network
 from support.origin import Origin
+from support.size import sized
 from support.systemd import Systemd
 from support.upgrade import TunnelOrigin, echoes, open_tunnel
 from support.wait import until
@@ -57,7 +58,7 @@ def refuses(host):
 def test_upgrade_then_crash(systemd, start):
     start()
     assert abs(systemd.api.metric("process_start_time_seconds") - time.time()) < 120
-    with client.Load([80], "web.test", pause=0.005) as load:
+    with client.Load([80], "web.test", pause=sized(0.05, 0.005)) as load:
         tunnels = []
         for _ in range(2):
             tunnels.append(open_tunnel(80))
@@ -76,6 +77,7 @@ def test_upgrade_then_crash(systemd, start):
     assert client.get(80, "web.test").status == 200
 
 
+@pytest.mark.scale
 def test_a_crashed_node_serves_again_and_no_client_is_refused(systemd, start, show):
     """More crashes than systemd's default start limit allows."""
     start()
@@ -114,6 +116,7 @@ def test_restart_with_fewer_workers_and_another_address(systemd, start):
     assert refuses("127.0.0.2") and systemd.show("NRestarts") == "0"
 
 
+@pytest.mark.scale
 def test_restart_serves_and_stop_refuses_while_a_websocket_is_open(systemd, start):
     start()
     old = systemd.show("MainPID")
@@ -141,7 +144,7 @@ def test_socket_unit_with_only_a_port(systemd, start):
     assert {name.lower(): value for name, value in web.requests[-1][2].items()}["x-forwarded-for"] == "127.0.0.1"
 
 
-@pytest.mark.parametrize("has_socket_unit", [False, True])
+@pytest.mark.parametrize("has_socket_unit", sized([True], [False, True]))
 def test_http3_and_udp_routes_survive_upgrades_and_restarts(systemd, start, has_socket_unit):
     """The unit's restrictions must allow the UDP sockets, and the Unix socket between an old and a new process."""
     quic.require()

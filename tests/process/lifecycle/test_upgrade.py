@@ -22,9 +22,12 @@ from support.non_owner import start_sharded
 from support.origin import Origin
 from support.otlp import Collector
 from support.ports import free_port
+from support.size import sized
 from support.upgrade import Generations, Process, TunnelOrigin, echoes, install, open_tunnel, start_installed
 from support.upgrade_faults import STAGES, expect_failure, install_faulty, install_script
-from support.wait import until
+from support.wait import SLOW, until
+
+PAUSE = sized(0.05, 0.005)
 
 
 @pytest.fixture
@@ -68,7 +71,7 @@ def test_connections_and_writes_survive_upgrades(stack, tmp_path):
     processes, port, tunnels = follow(stack, node.data), add_routes(stack, node), []
     identity = node.api.cluster()["members"][0]["id"]
     writes = 0
-    with Load([node.http_port], "web.test", pause=0.005) as load:
+    with Load([node.http_port], "web.test", pause=PAUSE) as load:
         for _ in range(3):
             tunnels += [open_tunnel(node.http_port), open_tunnel(https, tls=tls), open_tunnel(port, node.tcp_host)]
             upgrading = threading.Thread(target=processes.upgrade)
@@ -147,7 +150,7 @@ def test_old_process_survives_a_failure_at_every_stage(stack, tmp_path):
     start_installed(node, join=[peer.gossip_address])
     processes, port = follow(stack, node.data), add_routes(stack, node)
     taken = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-    with Load([node.http_port], "web.test", pause=0.005) as load, open_tunnel(port, node.tcp_host) as tunnel:
+    with Load([node.http_port], "web.test", pause=PAUSE) as load, open_tunnel(port, node.tcp_host) as tunnel:
         install(node, tmp_path / "missing")
         expect_failure(node, "cannot run")
         for flags, reason in (("--no.such.setting 1", "exited"),
@@ -246,7 +249,7 @@ def test_shard_owner_keeps_its_hosts_and_health_verdicts(stack, tmp_path):
         "c", good.address, bad.address, healthCheck={"type": "Http", "path": "/health"})))
     until(lambda: "endpoint is down" in owner.log(), "the probe fails")
     seen = len(other.log())
-    with Load([other.http_port], "checked.test", pause=0.005) as load, open_tunnel(other.http_port) as tunnel:
+    with Load([other.http_port], "checked.test", pause=PAUSE) as load, open_tunnel(other.http_port) as tunnel:
         for _ in range(2):
             processes.upgrade()
             until(lambda: owner.api.metric("skein_listener_connections_total") > 0, "the hop reaches the new process")
@@ -257,10 +260,13 @@ def test_shard_owner_keeps_its_hosts_and_health_verdicts(stack, tmp_path):
 
 
 @pytest.mark.timing
-@pytest.mark.alone  # a node that is silent for 350 ms loses its addresses
+@pytest.mark.alone  # at full size, a node that is silent for 350 ms loses its addresses
 def test_virtual_addresses_stay_on_the_link(stack):
     lab = stack.enter_context(contextlib.closing(Lab(BIN, count=2, unprivileged=True)))
-    lab.start_routers()
+    lab.start_routers(addresses=False)
+    for name, address in (("four", f"{VIP}/24"), ("six", f"{VIP6}/64")):
+        item = {"spec": {"address": address, **sized({"detectionTime": "5s"}, {})}}
+        assert lab.nodes[0].call("PUT", f"/v1/virtualaddresses/{name}", item, 20 * SLOW)[0] == 201
     owner = until(lambda: lab.owners(VIP6) and lab.moves() and lab.owners(), "the addresses are held", 20)[0]
     other = next(node for node in lab.nodes if node is not owner)
     term = lab.moves()
