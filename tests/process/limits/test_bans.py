@@ -15,6 +15,7 @@ from support.access_site import HOST, PROTOCOLS, AccessSite, new_address
 from support.api import address_list, route
 from support.cluster import SKEINCTL, TOP
 from support.disk import Disk
+from support.size import sized
 from support.tenants import tenant_headers
 from support.wait import SLOW, until
 
@@ -52,7 +53,7 @@ def status(node, source, extra=b"", prefix=b""):
         return int(sock.recv(4096)[9:12] or 0)
 
 
-@pytest.mark.parametrize("means", ["ban", "denyFrom", "list"])
+@pytest.mark.parametrize("means", ["ban", pytest.param("denyFrom", marks=pytest.mark.scale), "list"])
 def test_every_protocol_is_refused_and_open_connections_end(site, means):
     source, bystander = new_address(), new_address()
     if means == "list":
@@ -205,7 +206,7 @@ def test_bans_survive_restarts_and_an_unban_removes_only_what_it_saw(make_cluste
     second.end()
     ban(first, renewed, duration="1h", ack=None)
     first.end()
-    second.start().wait_ready()
+    second.start(extra=("--node.joinWait", "100ms")).wait_ready()
     assert status(second, kept) == 403
     unban(second, lifted, renewed, ack=None)
     cluster.restart(first).wait_ready()
@@ -215,11 +216,12 @@ def test_bans_survive_restarts_and_an_unban_removes_only_what_it_saw(make_cluste
 
 def test_rows_are_reused(make_cluster):
     node = make_cluster(1, workers=1).start()[0]
+    count = sized(50, 1000)
     for turn in range(3):
-        addresses = [f"2001:db8:{turn}::{i + 1:x}" for i in range(1000)]
+        addresses = [f"2001:db8:{turn}::{i + 1:x}" for i in range(count)]
         ban(node, *addresses, duration="1s")
         until(lambda: node.api.metric("skein_bans") == 0, "the bans expire")
-    assert node.api.metric("skein_ban_rows") == 1000 and node.api.metric("skein_bans_written_total") == 3000
+    assert node.api.metric("skein_ban_rows") == count and node.api.metric("skein_bans_written_total") == 3 * count
 
 
 def test_the_row_of_a_ban_that_expires_before_it_is_stored_is_reused(make_cluster):
@@ -248,6 +250,7 @@ def test_the_limit_is_reported(make_cluster):
     ban(cluster[0], "192.0.2.1")
 
 
+@pytest.mark.old_release
 def test_an_older_member_passes_bans_on_and_is_named(make_cluster):
     cluster = make_cluster(3, workers=1)
     new, old, late = cluster

@@ -12,6 +12,7 @@ from support.api import apply, backend, route, tcp_route
 from support.concurrency import Concurrency
 from support.non_owner import start_sharded
 from support.ports import free_port
+from support.size import sized
 from support.upgrade import Generations, TunnelOrigin, echoes, install, open_tunnel, start_installed
 from support.wait import SLOW, until
 
@@ -230,7 +231,7 @@ def test_a_draining_node_keeps_its_slots_while_another_joins(make_cluster, app):
         joiner.start(join=[stayer.gossip_address]).wait_ready()
         for host in hosts:
             with loaded([stayer, joiner], host, clients=3) as loads:
-                progress(*loads, count=20)
+                progress(*loads, count=sized(5, 20))
             assert app.peak == 9
         app.release.set()
         assert [future.result().status for future in held] == [200] * 8

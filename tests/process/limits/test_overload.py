@@ -10,6 +10,7 @@ from support.api import documents, tcp_route
 from support.edge import Edge
 from support.ports import free_port
 from support.proxy_driver import Wire, get
+from support.size import sized
 from support.wait import until
 
 HOG, BYSTANDER, NEWCOMER = "127.0.0.2", "127.0.0.3", "127.0.0.4"
@@ -31,7 +32,7 @@ def test_one_address_cannot_hold_all_connections(tmp_path, kind):
             until(lambda: edge.connect(HOG, address), "the port is open")
         bystander = edge.http1(BYSTANDER)
         bystander.send(UPLOAD.replace(": 2", ": 60002") + "x" * 60000)
-        for _ in range(25 if kind == "idle" else 100):  # most of them wait in the accept queue
+        for _ in range(25 if kind == "idle" else sized(40, 100)):  # most of them wait in the accept queue
             with contextlib.suppress(ConnectionError):
                 if kind == "http2":
                     edge.http2(HOG).open("/hang")

@@ -8,6 +8,7 @@ from support import future
 from support.api import apply, backend, route, tcp_route, udp_route
 from support.cluster import Cluster
 from support.ports import free_port
+from support.size import sized
 from support.tenants import tenant_headers
 from support.wait import until
 
@@ -138,9 +139,9 @@ def test_a_slow_match_is_interrupted(node, space, slow):
     apply(node, page(space, "a", match={"headers": [{"name": "x", "type": "Regex", "value": slow}]}),
           page(space + "2", "a", match={"headers": [{"name": "x", "type": "Regex", "value": ".*?[bc]"}]}))
     before = node.api.metric(EXCEEDED)
-    for _ in range(10):
+    for _ in range(sized(3, 10)):
         assert node.get(f"a.{space}.test", headers={"x": "a" * 15000}).status == 500
-    assert node.api.metric(EXCEEDED) == before + 10
+    assert node.api.metric(EXCEEDED) == before + sized(3, 10)
     until(lambda: node.get(f"a.{space}.test", headers={"x": "a"}).status == 404, "a fast match is decided")
     assert node.get(f"a.{space}2.test", headers={"x": "a" * 15000 + "b"}).status == 200
 

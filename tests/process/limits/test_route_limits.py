@@ -24,6 +24,7 @@ def assert_refused(node, item):
         assert f"the limit is {LIMIT}" in node.api.apply(documents(item), query, expect=422).text
 
 
+@pytest.mark.scale
 def test_paths_of_one_host(make_cluster, make_origin):
     node = make_cluster(1).start()[0]
     node.api.apply(documents(backend("b", make_origin("a").address)))
@@ -48,6 +49,7 @@ def endpoint(address, weight):
     return {"kind": "Endpoint", "spec": {"backend": "b", "address": address, "weight": weight}}
 
 
+@pytest.mark.scale
 def test_endpoints_of_one_backend(make_cluster, make_origin):
     node = make_cluster(1).start()[0]
     origins = [make_origin("a"), make_origin("b")]

@@ -13,6 +13,7 @@ from support.edge import Edge
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.proxy_driver import get
+from support.size import sized
 from support.tenants import tenant_headers
 from support.wait import until
 
@@ -106,7 +107,7 @@ def test_no_large_write_is_committed_after_the_revocation(edge):
     hog = tenant_headers(edge.node, "hog")
 
     def write(i):
-        routes = [route(f"r{i}-{k}", f"r{i}-{k}.test", "web", namespace="hog") for k in range(1500)]
+        routes = [route(f"r{i}-{k}", f"r{i}-{k}.test", "web", namespace="hog") for k in range(sized(500, 1500))]
         body = documents(*routes)
         fields = {**hog, "Content-Type": "application/yaml", "Content-Length": len(body)}
         return head("/v1/apply", fields, "POST") + body
@@ -129,7 +130,7 @@ def test_all_waiting_writes_end(edge):
         return apply(edge.node, *routes, headers=users[i % 2], query="?dryRun=true").status
 
     with ThreadPoolExecutor(32) as pool:
-        assert set(pool.map(write, range(32))) == {200}
+        assert set(pool.map(write, sized([0, 1, 2, 3, 22, 24, 26, 28, 30], range(32)))) == {200}
 
 
 def test_a_revocation_overtakes_pipelined_requests(edge):
@@ -198,6 +199,7 @@ def test_password_hashing(edge):
     assert responded(wires) < 500
 
 
+@pytest.mark.scale
 def test_password_hashing_time_counts_while_a_namespace_has_no_waiting_request(edge):
     for space, cost in (("hog", "$11$"), ("other", "$07$")):
         serve(edge, space, auth={"basic": {"users": htpasswd("B", "ann", "pw").replace("$05$", cost)}})

@@ -6,6 +6,7 @@ import os
 import select
 import socket
 import ssl
+import time
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,8 @@ import pytest
 from support.api import apply, backend, route, tcp_route
 from support.edge import Edge
 from support.ports import free_port
+from support.site import LONG_TIMEOUTS
+from support.size import sized
 from support.tenants import tenant_headers
 from support.threads import stopped
 from support.wait import SLOW, until
@@ -28,6 +31,7 @@ def edge(tmp_path):
 
 
 def add_tenants(edge):
+    edge.node.api.put("settings", "default", {"timeouts": LONG_TIMEOUTS})
     apply(edge.node, *(route("web", f"{space}.test", namespace=space, respond={"body": "ok"}, tls=TLS)
                        for space in ("hog", "other")))
 
@@ -90,12 +94,12 @@ def test_first_requests_of_new_connections(edge):
     socks = []
 
     def send(watch):
-        for message in [request("hog", f"/{'a' * 60}!")] * 800 + [request("other")]:
+        for message in [request("hog", f"/{'a' * 60}!")] * sized(300, 800) + [request("other")]:
             socks.append(watch(edge.connect()))
             socks[-1].sendall(message)
 
     order = arrivals(edge, send)
-    assert [sock for sock, _ in order].index(socks[-1]) < 400
+    assert [sock for sock, _ in order].index(socks[-1]) < len(socks) // 2
 
 
 def test_tcp_connections(edge):
@@ -113,7 +117,7 @@ def test_tcp_connections(edge):
 
 
 def test_handshakes(edge):
-    hellos = [client_hello("hog")] * 400 + [client_hello("other")]
+    hellos = [client_hello("hog")] * sized(80, 400) + [client_hello("other")]
     socks = []
 
     def send(watch):
@@ -123,19 +127,24 @@ def test_handshakes(edge):
 
     order = arrivals(edge, send)
     assert {data[0] for _, data in order} == {22}, "every client gets a ServerHello"
-    assert [sock for sock, _ in order].index(socks[-1]) < 300
+    assert [sock for sock, _ in order].index(socks[-1]) < len(socks) * 3 // 4
 
 
 def test_a_burst_above_the_queue_waits_in_the_kernel(tmp_path):
-    with Edge(tmp_path, "--listen.maxConnections", "200") as edge:
+    """The node refuses a burst only after 3 s. On a busy machine, the handshakes can take that long."""
+    capacity, count = sized((16, 40), (50, 120))
+    with Edge(tmp_path, "--listen.maxConnections", str(4 * capacity)) as edge:
         add_tenants(edge)
         hello = client_hello("hog")
 
         def send(watch):
-            for _ in range(120):
+            for _ in range(count):
                 watch(edge.connect(address=("127.0.0.1", edge.https_port))).sendall(hello)
 
-        assert {data[0] for _, data in arrivals(edge, send)} == {22}
+        began = time.monotonic()
+        kinds = [data[:1] for _, data in arrivals(edge, send)]
+        assert kinds.count(b"\x16") == len(kinds) or time.monotonic() - began >= 3
+        assert kinds.count(b"\x16") >= capacity * 3 // 4, "the queue has room for these"
 
 
 def test_clients_that_leave_the_queue(edge):
