@@ -5,10 +5,12 @@ import os
 import signal
 import socket
 import subprocess
+import time
 
 import pytest
 
 from support.cluster import SKEIND
+from support.size import sized
 from support.wait import until
 
 
@@ -20,14 +22,16 @@ def fill(descriptor):
     os.set_blocking(descriptor, True)
 
 
-@pytest.mark.parametrize("kind", ["pipe", "socket"])
+@pytest.mark.parametrize("kind", sized(["socket"], ["pipe", "socket"]))
 def test_full_stderr_drops_and_counts_lines(make_cluster, kind):
     node = make_cluster(1)[0]
     reader, writer = os.pipe() if kind == "pipe" else (end.detach() for end in socket.socketpair())
     received = bytearray()
 
     def overflow():
-        node.process.send_signal(signal.SIGHUP)  # logs that the key file is missing
+        for _ in range(10):
+            node.process.send_signal(signal.SIGHUP)  # logs that the key file is missing
+            time.sleep(0.002)  # pending signals merge
         return node.api.metric("skein_log_dropped_total") > 0
 
     def reported():

@@ -68,9 +68,9 @@ def test_ends_tell_who_and_when(world, tmp_path):
         elif "/part" in line:
             wire.send(b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc")
             if "/part-wait" in line:
-                gate.wait(20)
+                gate.wait(20 * SLOW)
         elif "/silent" in line:
-            gate.wait(20)
+            gate.wait(20 * SLOW)
 
     driver, _ = world(
         handler, log=str(log), workers=1, server_ms=int(1000 * SLOW),
@@ -365,6 +365,7 @@ def test_captures_and_switches_of_objects(make_cluster, make_origin, tmp_path):
     node.api.put("settings", "default", {"accessLog": {"format": "fancy"}}, expect=422)
 
 
+@pytest.mark.scale
 def test_node_that_logs_to_a_blocked_pipe(make_cluster, make_origin):
     """stdout is a pipe that nobody reads: requests are answered, and SIGTERM ends the node."""
     node = make_cluster(1)[0]

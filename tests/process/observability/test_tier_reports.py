@@ -1,6 +1,7 @@
 """What nodes tell each other about traffic: failing endpoints, and nothing while all is well."""
 
 import re
+import time
 
 import pytest
 
@@ -63,6 +64,7 @@ def test_tier_queries_add_no_idle_gossip(make_cluster, make_origin):
         before = [beyond_idle(node) for node in cluster]
         probes = first.api.metric("skein_gossip_probes_sent_total")
         while first.api.metric("skein_gossip_probes_sent_total") < probes + 3:
+            time.sleep(0.05)
             second.get("web.test")
             for path in queries:
                 first.api.call("GET", path, expect=200)

@@ -142,10 +142,17 @@ def test_headers_are_secret_and_stay_with_their_url(node, collector):
 
 def test_retries_respect_retry_after(node, collector):
     times, replies = [], [(429, {"Retry-After": "1"}, b""), (502, {}, b""), (200, {}, b"")]
-    collector.reply = lambda: times.append(time.monotonic()) or replies.pop(0)
+    warned = threading.Event()
+
+    def reply():
+        times.append(time.monotonic())
+        return replies.pop(0) if len(replies) > 1 or warned.is_set() else (502, {}, b"")
+
+    collector.reply = reply
     configure(node, collector.url)
     send(node)
     wait_warning(node, "the collector responded with")
+    warned.set()
     until(lambda: node.counted() == {"exported": 1} and not warnings(node), "the retry succeeds")
     assert times[1] - times[0] >= 0.99 and len(collector.spans) == 1
 
