@@ -7,9 +7,10 @@ import pytest
 from support import gauge
 from support.api import backend, documents, route
 from support.proxy_driver import dial
+from support.size import sized
 from support.wait import until
 
-ROUTES = 4000
+ROUTES = sized(1500, 4000)
 ROUTE_BYTES_MAX = 6000  # with a Backend, two endpoints and eight workers
 BATCH = 100
 CONNECTIONS = 800
