@@ -16,11 +16,13 @@ from support.future import cluster_wide
 from support.guards import ended, guarded, warm
 from support.ports import free_port
 from support.proxy_driver import Script
+from support.size import SCALE, sized
 from support.tenants import tenant_headers
 from support.wait import until
 
 pytestmark = pytest.mark.xdist_group("address_lists")
 PART_KIND = 42
+PARTS_COUNT = 40000  # so many networks need more than one part
 BASIC = {"basic": {"users": "ann:{PLAIN}secret\n"}}
 
 
@@ -155,7 +157,7 @@ def test_a_list_that_a_concurrent_write_deleted_closes_its_users(make_cluster):
     second.end()
     first.api.delete("addresslists", "gone", ack=None)
     first.end()
-    second.start().wait_ready()
+    second.start(extra=("--node.joinWait", "100ms")).wait_ready()
     second.api.apply([route(name.lower(), f"{name}.test".lower(), respond={}, **{name: ["list:gone"]})
                       for name in ("allowFrom", "denyFrom")], ack=None)
     cluster.restart(first).wait_ready()
@@ -167,11 +169,13 @@ def test_a_list_that_a_concurrent_write_deleted_closes_its_users(make_cluster):
 
 
 def test_200000_networks(make_cluster):
+    count = sized(PARTS_COUNT, 200000)
     cluster = make_cluster(2, workers=1).start()
     first, second = cluster
-    many = networks(199999)
-    many.insert(99999, "127.0.0.1")
-    assert "200000" in first.api.apply(address_list("big", *many, "::1"), expect=422).text
+    many = networks(count - 1)
+    many.insert(count // 2 - 1, "127.0.0.1")
+    if SCALE:
+        assert "200000" in first.api.apply(address_list("big", *many, "::1"), expect=422).text
     written = first.api.apply([address_list("big", *many[::-1]), route("web", HOST, respond={}, denyFrom=["list:big"])])
     assert first.get(HOST).status == second.get(HOST).status == 403
     assert second.api.get("addresslists", "big")["spec"]["networks"] == many
@@ -189,7 +193,7 @@ def test_200000_networks(make_cluster):
     until(lambda: not any(set(old_parts) & set(parts(node)) for node in cluster), "the old parts are deleted", 90)
 
     summary = first.api.list("addresslists")[0]
-    assert "networks" not in summary["spec"] and summary["status"]["networks"] == 199999
+    assert "networks" not in summary["spec"] and summary["status"]["networks"] == count - 1
     first.api.write("PATCH", first.api.path("addresslists", "big"), {"spec": {"allowNamespaces": ["a"]}})
     assert "spec.digest" in first.api.apply({**address_list("copy"), "spec": summary["spec"]}, expect=422).text
     second.end()
@@ -197,7 +201,7 @@ def test_200000_networks(make_cluster):
 
 
 def test_backup_and_a_damaged_part(node, tmp_path):
-    many = networks(40000)
+    many = networks(PARTS_COUNT)
     big = address_list("big", *many)
     node.api.apply([big, route("web", HOST, respond={}, denyFrom=["list:big"]), route("open", "b.test", respond={})])
     assert node.ctl("backup", str(tmp_path / "backup.db")).returncode == 0
@@ -237,6 +241,7 @@ def test_a_guard_restores_a_large_list(node):
     assert node.api.get("addresslists", "blocked")["spec"]["networks"] == many
 
 
+@pytest.mark.scale
 def test_concurrent_writes_never_mix_two_lists(make_cluster):
     cluster = make_cluster(2, workers=1).start()
     first, second = cluster
@@ -245,7 +250,7 @@ def test_concurrent_writes_never_mix_two_lists(make_cluster):
     second.end()
     first.api.apply(address_list("big", *earlier), ack=None)
     first.end()
-    second.start().wait_ready().api.apply(address_list("big", *later), ack=None)
+    second.start(extra=("--node.joinWait", "100ms")).wait_ready().api.apply(address_list("big", *later), ack=None)
     kept = sorted(parts(second))
     cluster.restart(first).wait_ready()
     until(lambda: all(sorted(parts(node)) == kept for node in cluster), "only the winner's parts remain", 90)
