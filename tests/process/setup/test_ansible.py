@@ -18,7 +18,7 @@ from support.cluster import TOP
 from support.systemd_machines import APPLICATION, Network, build_package
 from support.wait import SLOW, until
 
-pytestmark = pytest.mark.timing
+pytestmark = [pytest.mark.timing, pytest.mark.scale]
 
 FOLDER = Path(TOP, "deploy/ansible")
 KEY, ROTATED_KEY = "/etc/skein/cluster.key", "/var/lib/skein/cluster-*.key"
@@ -29,7 +29,7 @@ def play(folder, package, *options, fails="", inventory=FOLDER / "inventory.yaml
     result = subprocess.run(
         ["ansible-playbook", "-i", inventory, FOLDER / "skein.yaml", "-u", "root", "-e",
          f"skein_package={package.name}",
-         *options],
+         "-e", f"skein_timeout={60 * SLOW:.0f}", "--timeout", f"{10 * SLOW:.0f}", *options],
         env={"PATH": os.environ["PATH"], "HOME": folder / "control", "LC_ALL": "C.UTF-8",
              "ANSIBLE_LOG_PATH": folder / "ansible.log",
              "ANSIBLE_SSH_EXECUTABLE": folder / "ssh", "ANSIBLE_SSH_TRANSFER_METHOD": "piped",

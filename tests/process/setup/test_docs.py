@@ -18,6 +18,8 @@ DOCUMENTS = ("README.md", "deploy/README.md", *sorted(
     page for part in ("start", "recipes", "guides", "reference") for page in glob.glob(f"docs/{part}/*.md", root_dir=TOP)))
 WITH_EXAMPLES = {f"docs/guides/{page}.md" for page in (
     "routing", "hosts", "backends", "rate-limits", "rewrites", "headers", "errors", "cors", "compression")}
+COSTLY = {f"docs/recipes/{page}.md" for page in (  # they generate a client or RSA keys
+    "api-client", "client-certificates", "https-endpoint", "own-certificate", "tls-passthrough")}
 _PEM = r"-----BEGIN (CERTIFICATE|PRIVATE KEY)-----"
 
 
@@ -30,13 +32,19 @@ def _manifests(name):
             if re.search("^(kind|items):", m[1], re.M) and not re.search("^apiVersion:", m[1], re.M)]
 
 
+@pytest.fixture(name="node", scope="module")
+def fixture_node(module_site):
+    return module_site(size=1).owner
+
+
 @pytest.fixture(name="pems", scope="module")
 def fixture_pems(tmp_path_factory):
     """What stands for "..." in certificates and keys."""
     folder = tmp_path_factory.mktemp("pems")
     subprocess.run(
-        ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=shop.example.com",
-         "-keyout", folder / "key.pem", "-out", folder / "cert.pem"], check=True, capture_output=True,
+        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+         "-subj", "/CN=shop.example.com", "-keyout", folder / "key.pem", "-out", folder / "cert.pem"],
+        check=True, capture_output=True,
     )
     return {"CERTIFICATE": (folder / "cert.pem").read_text(), "PRIVATE KEY": (folder / "key.pem").read_text()}
 
@@ -47,15 +55,15 @@ def _filled(text, pems):
                   text, flags=re.M)
 
 
-@pytest.mark.parametrize("name", DOCUMENTS)
-def test_shown_objects_are_accepted(shared, pems, name, tmp_path, monkeypatch):
+@pytest.mark.parametrize("name", [name for name in DOCUMENTS if name in WITH_EXAMPLES or _manifests(name)])
+def test_shown_objects_are_accepted(node, pems, name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("users.htpasswd").write_text(f"ann:{{PLAIN}}{secrets.token_hex()}\n")
     found = _manifests(name)
-    assert found or name not in WITH_EXAMPLES, "no manifest was recognised"
+    assert found, "no manifest was recognised"
     for line, text in found:
         env = {variable: secrets.token_hex() for variable in re.findall(r"fromEnv: (\w+)", text)}
-        result = shared[0].ctl("apply", "--dry-run", "-f", "-", stdin=_filled(text, pems), env=env)
+        result = node.ctl("apply", "--dry-run", "-f", "-", stdin=_filled(text, pems), env=env)
         assert result.returncode == 0, f"{name}:{line}: {result.stderr}"
 
 
@@ -64,6 +72,7 @@ def _pages_with_commands():
         text = Path(TOP, name).read_text()
         if "<!-- run" in text:
             marks = [pytest.mark.long] if "<!-- page: long" in text else []
+            marks += [pytest.mark.scale] if name in COSTLY else []
             marks += [pytest.mark.skipif(not shutil.which(program), reason=f"{program} is not in PATH")
                       for program in re.findall(r"<!-- page:.*needs (\S+) -->", text)]
             yield pytest.param(name, marks=marks)

@@ -107,7 +107,8 @@ def test_a_peer_that_advertises_another_interface_is_named(lab):
     assert any("10.0.0.1:7946 advertises 10.0.2.15:7946" in line for line in findings), findings
 
 
-@pytest.mark.parametrize("verdict, word", [("drop", "dropped"), ("reject", "rejected")])
+@pytest.mark.parametrize("verdict, word", [pytest.param("drop", "dropped", marks=pytest.mark.scale),
+                                           ("reject", "rejected")])
 def test_each_blocked_port_is_named_with_its_direction(lab, verdict, word):
     lab.start()
     cases = []

@@ -51,7 +51,7 @@ def test_the_production_page(network, tmp_path):
     package = build_package(tmp_path)
     (tmp_path / "root.pem").write_text(ca.root)
     (tmp_path / ".curlrc").write_text(
-        f"resolve app.example.com:443:10.0.0.100\ncacert {tmp_path}/root.pem\nmax-time 3\n")
+        f"resolve app.example.com:443:10.0.0.100\ncacert {tmp_path}/root.pem\nmax-time {3 * SLOW}\n")
 
     def on_client(code):
         result = subprocess.run(["sh", "-ec", code], cwd=tmp_path,
@@ -110,6 +110,7 @@ def test_a_failed_upgrade_is_reported_and_the_old_process_keeps_serving(network,
     assert f"from process {old} to process {r1.sh(main_pid).strip()}." in shown and "Warning" not in shown, shown
 
 
+@pytest.mark.scale
 def test_start_checks_first_and_can_be_repeated(network, tmp_path):
     r1, r2, r3 = network.boot(1, 2, 3)
     package = build_package(tmp_path)

@@ -46,6 +46,7 @@ def test_a_hung_test_fails_with_the_logs(tmp_path, code, result):
         **{**dict.fromkeys(("setup", "call", "cleanup", "teardown"), "pass"), **code}))
     done = subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, text=True, timeout=60 * SLOW,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                          env={**os.environ, "PYTHONPATH": f"{TOP}/tests", "SKEIN_TEST_TIMEOUT": "1", "SKEIN_BIN": BIN})
+                          env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+                               "PYTHONPATH": f"{TOP}/tests", "SKEIN_TEST_TIMEOUT": "2", "SKEIN_BIN": BIN})
     assert done.returncode != 0 and result in done.stdout and "timed out" in done.stdout, done.stdout
     assert "ready" in done.stdout.partition("last lines of nodes/r1/log")[2], done.stdout
