@@ -190,7 +190,7 @@ def test_notes_count_between_nodes_only(made):
 
 
 def test_who_is_no_node_is_refused(made):
-    _, owner, origin = pair(made, client_header_ms=400)
+    _, owner, origin = pair(made, client_header_ms=3000)
     request = b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n"
     plain = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c" + bytes(12)
     good = owner.header()

@@ -6,6 +6,7 @@ import socket
 import socketserver
 import ssl
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -16,10 +17,11 @@ from support.api import backend, route, tcp_route
 from support.h2_site import HttpSite
 from support.origin import Origin
 from support.ports import free_port
+from support.size import sized
 from support.wait import SLOW, until
 
 SECRET = b"confidential-payload"
-BULK = SECRET * 1000 + os.urandom(8 << 20)
+BULK = SECRET * 1000 + os.urandom(sized(1, 8) << 20)
 TIMEOUT = 20 * SLOW
 HANDSHAKE_FAULTS = 'skein_hop_faults_total{reason="handshake"}'
 
@@ -122,7 +124,7 @@ def test_switching_and_key_rotation_lose_no_request(site):
         before = site.owner.api.metric("skein_hop_connections_total")
         lasting = connect()
         until(lambda: site.owner.api.metric("skein_hop_connections_total") > before, "the owner has accepted it")
-        with client.Load([site.front.http_port], host, pause=0.002) as load, ThreadPoolExecutor(1) as pool:
+        with client.Load([site.front.http_port], host, pause=sized(0.05, 0.002)) as load, ThreadPoolExecutor(1) as pool:
             for step, enabled in enumerate((False, True, False, True)):
                 encrypt(site, enabled)
                 assert site.front.get(host, f"/http-step-{step}").status == 200
@@ -132,6 +134,7 @@ def test_switching_and_key_rotation_lose_no_request(site):
             rotation = pool.submit(site.owner.ctl, "key", "rotate", "--keep", "3s")
             while not rotation.done():
                 assert round_trip(connect(), SECRET) and site.front.api.is_ready()
+                time.sleep(sized(0.05, 0))
             assert rotation.result().returncode == 0
         assert load.sent > 0 and load.lost == []
         site.relay.take()

@@ -13,6 +13,7 @@ from support.cluster import Cluster
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.segments import Queues
+from support.size import sized
 from support.threads import wait_idle
 from support.upgrade import Generations, TunnelOrigin, echoes, open_tunnel
 from support.wait import SLOW, until
@@ -87,7 +88,7 @@ def test_short_connections_survive_repeated_upgrades(stack, tmp_path):
 
     def connect_until_done():
         count = 0
-        while not done.is_set() and count < 2000:
+        while not done.wait(sized(0.005, 0) if count else 0) and count < 2000:
             with pair.connect() as sock:
                 assert echoes(sock)
             count += 1
@@ -96,7 +97,7 @@ def test_short_connections_survive_repeated_upgrades(stack, tmp_path):
     with ThreadPoolExecutor(4) as pool:
         clients = [pool.submit(connect_until_done) for _ in range(4)]
         try:
-            for _ in range(5):
+            for _ in range(sized(2, 5)):
                 pair.processes.upgrade()
         finally:
             done.set()

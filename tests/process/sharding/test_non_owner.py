@@ -1,6 +1,6 @@
 """The HTTP and TLS suites, run again through a node that does not own the host.
 
-Each suite becomes a class here. SKEIN_LONG=1 adds the slower suites.
+Each suite becomes a class here. SKEIN_SCALE=1 and SKEIN_LONG=1 add the slower suites.
 """
 
 import copy
@@ -13,8 +13,9 @@ import pytest
 
 from support.non_owner import ForwardedDriver
 from support.proxy_driver import dial, get
+from support.size import sized
 
-SUITES = ["http/test_proxy_http", "tls/test_tls", "filters/test_shape"]
+SUITES = ["http/test_proxy_http", *sized([], ["tls/test_tls", "filters/test_shape"])]
 LONG_SUITES = ["http2/test_http2", "http/test_proxy_faults", "tls/test_reencrypt"]
 
 pytestmark = pytest.mark.timing

@@ -13,6 +13,7 @@ from support.grpc_peers import Server, chat, open_channel
 from support.origin import Origin
 from support.proxy_driver import Wire, get
 from support.site import Site
+from support.size import sized
 from support.upgrade import Generations
 from support.wait import SLOW, until
 
@@ -65,8 +66,8 @@ def long_timeouts(monkeypatch):
         monkeypatch.setenv(name, value)
 
 
-@pytest.mark.parametrize("size", [2, 3], ids=["own-address", "shared-address"])
-@pytest.mark.parametrize("change", ["upgrade", "stop", "drain"])
+@pytest.mark.parametrize("change, size", [  # three nodes share an address
+    ("upgrade", 2), ("stop", 3), ("drain", 2), *sized([], [("upgrade", 3), ("stop", 2), ("drain", 3)])])
 def test_busy_clients_are_asked_to_reconnect(make_site, change, size):
     site = make_site(RelaySite, size=size)
     processes = site.closing(Generations(site.front.data)) if change == "upgrade" else None

@@ -10,9 +10,10 @@ import pytest
 
 from support.api import backend, documents, route
 from support.origin import Origin
+from support.size import sized
 from support.wait import until
 
-HOSTS = [f"h{i}.test" for i in range(240)]
+HOSTS = [f"h{i}.test" for i in range(sized(60, 240))]
 
 
 def start(cluster, node, first=False):
@@ -55,7 +56,7 @@ def traffic(nodes):
     results, stop = [], threading.Event()
 
     def run():
-        while not stop.wait(0.002):
+        while not stop.wait(sized(0.03, 0.002)):
             try:
                 results.append(nodes[len(results) % len(nodes)].get(HOSTS[len(results) * 7 % len(HOSTS)]).status)
             except OSError as error:

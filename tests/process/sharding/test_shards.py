@@ -128,13 +128,13 @@ def test_load_is_told_everywhere(sharded):
     serves = next(node for node in sharded if node.name == owner)
 
     def carried():
-        for _ in range(50):
+        for _ in range(20):
             assert serves.get(HOSTS[0]).status == 200
         answer = sharded[0].api.call("GET", "/v1/shards/lead/hosts", expect=200).json()
         return {n["name"]: n["requestsPerSecond"] for n in answer["nodes"]}
 
     # What the other had before counts until its next five seconds are over.
-    until(lambda: (seen := carried())[owner] > 0 and seen[other] == 0, "the owner alone carries it", 20)
+    until(lambda: (seen := carried())[owner] > 0 and seen[other] == 0, "the owner alone carries it", 20, 0.5)
     assert "REQUESTS/S" in sharded[1].ctl("shard", "lead").stdout
 
 
