@@ -7,6 +7,7 @@ import stat
 
 from support.api import documents
 from support.cluster import skeinctl
+from support.size import sized
 from support.wait import until
 
 
@@ -34,7 +35,7 @@ def _restore(node, path):
 
 def test_a_lost_cluster_comes_back(make_cluster, tmp_path):
     cluster = make_cluster(2).start()
-    names = {f"n{i}" for i in range(900)}
+    names = {f"n{i}" for i in range(sized(200, 900))}
     _apply(cluster[0], sorted(names), description="x" * 500)
     path = _backup(cluster[1], str(tmp_path / "backup"))
     assert '"path":"/v1/backup"' in re.sub(r'": "', '":"', cluster[1].ctl("audit", "-o", "json").stdout)

@@ -10,6 +10,7 @@ import pytest
 
 from support.api import apply, route
 from support.mounts import own_mounts
+from support.size import sized
 from support.tenants import tenant_headers
 from support.wait import until
 
@@ -41,13 +42,14 @@ def fill(folder):
             file.write(bytes(4096))
 
 
-@pytest.mark.parametrize("cause", ["tenant", "file", "file and restart"])
+@pytest.mark.parametrize("cause", [pytest.param("tenant", marks=pytest.mark.scale),
+                                   pytest.param("file", marks=pytest.mark.scale), "file and restart"])
 def test_deletions_and_revocations_have_room(make_cluster, cause):
     nodes = make_cluster(2)
     with small_disk(nodes[0]) as first, small_disk(nodes[1]) as second:
         nodes.start()
         tenant = tenant_headers(nodes[0], "shop")
-        pages = [page(i, 4000) for i in range(200)]
+        pages = [page(i, 4000) for i in range(sized(60, 200))]
         apply(nodes, *pages, headers=tenant)
         numbers = itertools.count(len(pages))
         for count in (101, 101, 10, 1) if cause == "tenant" else ():

@@ -8,6 +8,7 @@ import re
 import pytest
 
 from support.api import backend, documents, route
+from support.size import sized
 from support.wait import until
 
 
@@ -17,13 +18,14 @@ def _database(node):
     return files[0]
 
 
-@pytest.mark.parametrize("damage", ["header", "pages", "truncated", "empty-file"])
+@pytest.mark.parametrize("damage", sized(["header", "pages", "truncated"],
+                                         ["header", "pages", "truncated", "empty-file"]))
 def test_damaged_database_is_moved_aside_and_refilled(cluster, make_origin, damage):
     origin = make_origin("web")
     cluster[0].api.apply(
         documents(
             backend("web", origin.address),
-            *(route(f"r{i}", f"h{i}.example.com", "web") for i in range(200)),
+            *(route(f"r{i}", f"h{i}.example.com", "web") for i in range(sized(40, 200))),
         ),
     )
     node = cluster[2]
@@ -43,7 +45,7 @@ def test_damaged_database_is_moved_aside_and_refilled(cluster, make_origin, dama
             file.truncate(0)
     cluster.restart(node).wait_ready()
     names = {item["metadata"]["name"] for item in node.api.list("routes")}
-    assert names == {f"r{i}" for i in range(200)}
+    assert names == {f"r{i}" for i in range(sized(40, 200))}
     assert node.get("h7.example.com").status == 200
     if damage != "empty-file":  # which is a new database to SQLite
         assert re.search(r"(damaged|corrupt|malformed|moved|aside)", node.log()), node.log_tail()
@@ -125,9 +127,9 @@ def test_full_disk_of_one_node_does_not_stop_the_others(make_cluster):
         node.start(join=[cluster[0].gossip_address], env=env)
     cluster.wait_ready()
     filler = "x" * 4000
-    for i in range(150):
+    for i in range(sized(100, 150)):
         cluster[i % 2].api.put("namespaces", f"n{i}", {"description": filler}, ack=None)
-    until(lambda: cluster[1].api.call("GET", "/v1/namespaces/n148").status == 200, "r2 has all")
+    until(lambda: cluster[1].api.call("GET", f"/v1/namespaces/n{i - 1}").status == 200, "r2 has all")
     assert cluster[2].api.call("GET", "/healthz").status == 200
     # A batch that did not fit may leave room for a smaller one: each try is another object.
     tries = (f"y{i}" for i in itertools.count())
@@ -143,4 +145,4 @@ def test_full_disk_of_one_node_does_not_stop_the_others(make_cluster):
     cluster.restart(cluster[2]).wait_ready()
     cluster.wait_in_step()
     names = {i["metadata"]["name"] for i in cluster[2].api.list("namespaces")}
-    assert {f"n{i}" for i in range(150)} <= names
+    assert {f"n{i}" for i in range(sized(100, 150))} <= names
