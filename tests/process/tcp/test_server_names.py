@@ -17,6 +17,7 @@ from support.future import cluster_wide, https, start
 from support.pki import TlsScript
 from support.ports import free_port
 from support.proxy_driver import Script, Wire
+from support.size import sized
 from support.wait import SLOW, until
 from support.x509 import Identity, issue
 
@@ -148,7 +149,12 @@ def test_a_missing_backend_can_keep_its_share(pair: Any) -> None:
                   for name in ("kept", "given")))
     for name, results in (("kept", {True, False}), ("given", {True})):
         client = context()
-        assert {is_greeted(pair[1].https_port, f"{name}.sni.test", client) for _ in range(40)} == results
+        seen = set()
+        for turn in range(40):
+            seen.add(is_greeted(pair[1].https_port, f"{name}.sni.test", client))
+            if turn >= sized(8, 40) and seen == results:
+                break
+        assert seen == results
     assert "keepShare" in apply(pair, route("bad", "bad.sni.test", to=[{"backend": "main", "keepShare": True}]),
                                 expect=422).text
 

@@ -10,6 +10,7 @@ import pytest
 from support.ports import free_port
 from support.proxy_driver import Driver, Refused, Script, Wire, dial, quiet_for
 from support.segments import listeners_of
+from support.size import sized
 from support.wait import SLOW, until
 
 pytestmark = pytest.mark.smoke
@@ -54,7 +55,7 @@ def who(port):
 
 
 def pattern(size, seed=0):
-    block = bytes((i * 7 + seed) % 251 for i in range(65521))
+    block = (bytes((i * 7 + seed) % 251 for i in range(251)) * 262)[:65521]
     return (block * (size // len(block) + 1))[:size]
 
 
@@ -144,7 +145,7 @@ def test_urgent_data_loses_nothing_else(world):
 
 def test_bulk_both_ways_at_once(world, show):
     """Large enough for splice in both directions; every byte is checked."""
-    size = 64 << 20
+    size = sized(8, 64) << 20
     driver, _ = world(echo, workers=1)
     wire = dial(driver.open_port("b"), timeout=60)
     block = pattern(1 << 20)
@@ -172,13 +173,13 @@ def test_bulk_both_ways_at_once(world, show):
     metrics = driver.metrics()
     assert metrics['skein_tcp_bytes_total{direction="in"}'] == size
     assert metrics['skein_tcp_bytes_total{direction="out"}'] == size
-    show(f"memory after 64 MiB both ways: {driver.memory_kib()} KiB")
+    show(f"memory after {size >> 20} MiB both ways: {driver.memory_kib()} KiB")
 
 
-@pytest.mark.parametrize("small", [False, True])
+@pytest.mark.parametrize("small", sized([False], [False, True]))
 def test_slow_reader_holds_the_server_back(world, small):
     """Back-pressure: the server cannot send more than the sockets and one chunk hold."""
-    total = 48 << 20
+    total = sized(24, 48) << 20
     taken = [0]
 
     def pour(wire, _):
@@ -221,17 +222,17 @@ def test_slow_reader_holds_the_server_back(world, small):
     wire.close()
 
 
+@pytest.mark.scale
 def test_many_slow_readers_share_the_pipes(world):
     """More bulk flows than there are pipes: the rest is copied, and all of them end."""
-    size = 3 << 20
+    want = pattern(3 << 20)
 
     def pour(wire, _):
-        wire.send(pattern(size))
+        wire.send(want)
 
     driver, _ = world(pour, workers=1)
     port = driver.open_port("b")
     wires = [dial(port, timeout=60) for _ in range(90)]
-    want = pattern(size)
     for wire in wires:
         assert wire.rest() == want
         wire.close()
@@ -268,10 +269,9 @@ def test_reset_of_the_server_reaches_the_client(world):
     until(lambda: driver.connections() == 0, "it is over")
 
 
-@pytest.mark.alone
 def test_silence_ends_a_connection(world):
     driver, origin = world(echo)
-    port = driver.open_port("b", tunnel_ms=600)
+    port = driver.open_port("b", tunnel_ms=3000)
     wire = dial(port)
     wire.send(b"a")
     assert wire.exactly(1) == b"a"
@@ -279,7 +279,7 @@ def test_silence_ends_a_connection(world):
     until(lambda: origin.open == 0, "the server's side ends, too")
     # Traffic in either direction keeps it.
     wire = dial(port)
-    for _ in range(8):
+    for _ in range(35):
         quiet_for(0.1)
         wire.send(b"a")
         assert wire.exactly(1) == b"a"
@@ -301,16 +301,15 @@ def test_half_closed_connections_end_sooner(world):
     origin.stop_listening()
 
 
-@pytest.mark.alone
 def test_an_end_after_a_long_silence_restarts_the_clock(world):
     def late(wire, _):
         wire.rest()
         quiet_for(0.1)
         wire.send(b"the answer")
 
-    driver, _ = world(late, client_fin_ms=600)
+    driver, _ = world(late, client_fin_ms=3000)
     wire = dial(driver.open_port("b"))
-    quiet_for(0.8)
+    quiet_for(3.2)
     wire.sock.shutdown(socket.SHUT_WR)
     assert wire.rest() == b"the answer"
 
@@ -666,7 +665,7 @@ def test_a_flood_before_the_endpoint_is_there(world):
         listener.setsockopt(socket.SOL_SOCKET, 33, 8 << 20)  # SO_RCVBUFFORCE
         listener.close()
     data = pattern(4 << 20)
-    for _ in range(10):
+    for _ in range(sized(3, 10)):
         wire = dial(port)
         wire.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 << 20)
         wire.send(data)

@@ -14,6 +14,7 @@ from support.cluster import Cluster
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.proxy_driver import Script, Wire
+from support.size import sized
 from support.upgrade import Generations, start_installed
 from support.wait import SLOW, until
 from support.x509 import issue
@@ -169,7 +170,7 @@ def test_clients_are_not_reset_when_a_wildcard_and_a_specific_address_replace_ea
     with concurrent.futures.ThreadPoolExecutor() as pool:
         running = [pool.submit(load) for _ in range(4)]
         try:
-            for _ in range(25):
+            for _ in range(sized(5, 25)):
                 node.api.apply(tcp_route("swap", port, "one", addresses=[A]))
                 assert who(B, port) is None
                 node.api.apply(tcp_route("swap", port, "one"))

@@ -12,15 +12,15 @@ import struct
 import subprocess
 
 import pytest
-from cryptography.hazmat.primitives.asymmetric import rsa
 
 from support.api import backend, documents, route, tcp_route
 from support.pki import TlsScript
 from support.ports import free_port
 from support.proxy_driver import Script, Wire
+from support.size import SCALE, sized
 from support.threads import stopped
 from support.wait import SLOW, until
-from support.x509 import DAY, crl, issue
+from support.x509 import DAY, costly_key, crl, issue
 
 ROOT = issue("root")
 LEAF = issue("db.test", ROOT)
@@ -184,7 +184,7 @@ def test_each_direction_ends_by_itself(site, encrypted):
     site.settings(encryptForwarding=encrypted)
     site.route()
     for node in site.nodes:
-        for notify in (True, False) * 10:  # the two nodes race to close
+        for notify in (True, False) * sized(3, 10):  # the two nodes race to close
             client = MemoryClient(site, node)
             client.send_last(b"last words", notify)
             assert client.rest() == b"main\nlast wordsbye"
@@ -192,7 +192,7 @@ def test_each_direction_ends_by_itself(site, encrypted):
 
 @pytest.mark.parametrize("encrypted", (False, True))
 def test_large_transfers_wait_for_slow_readers(site, encrypted):
-    data = os.urandom(1 << 20) * 12
+    data = os.urandom(1 << 20) * sized(6, 12)
 
     def receive(wire):
         with wire.sock.makefile("rb") as stream:
@@ -261,12 +261,18 @@ def test_a_ticket_resumes_only_on_its_route_and_policy(site):
 def test_a_burst_of_handshakes_does_not_hold_up_established_connections(site, via):
     node, hello = getattr(site, via), site.client_hello()
     site.settings(timeouts={"tlsInspect": "5m", "clientHeader": "5m"})
-    site.apply(certificate(site.namespace, issue("db.test", ROOT, key=rsa.generate_private_key(65537, 4096))))
+    site.apply(certificate(site.namespace, issue("db.test", ROOT, key=costly_key() if SCALE else None)))
+    server = site.stack.enter_context(socket.create_server(("127.0.0.1", free_port())))
+    server.settimeout(10 * SLOW)
+    site.apply(backend("main", "%s:%d" % server.getsockname(), namespace=site.namespace))
     site.route()
     established = site.secure(site.owner)
+    endpoint = site.stack.enter_context(server.accept()[0])
+    endpoint.sendall(b"main\n")
     established.until(b"\n")
-    socks = [site.plain(node).sock for _ in range(200)]
+    socks = [site.plain(node).sock for _ in range(sized(40, 200))]
     until(lambda: site.owner.api.metric("skein_worker_connections") > len(socks), "the owner has accepted them")
+    poller, order = site.stack.enter_context(select.epoll()), []  # it reports sockets in the order of arrival
     with stopped(site.owner.process):
         for sock in socks:
             sock.sendall(hello)
@@ -274,12 +280,11 @@ def test_a_burst_of_handshakes_does_not_hold_up_established_connections(site, vi
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             sock.close()
         established.send("ping\n")
-    established.until(b"\n")
-    waiting = [sock for sock in socks if sock.fileno() >= 0]
-    poller = select.poll()
-    for sock in waiting:
-        poller.register(sock, select.POLLIN)
-    assert len(poller.poll(0)) < 100
+        waiting = [sock for sock in socks if sock.fileno() >= 0]
+        for sock in (*waiting, endpoint):
+            poller.register(sock, select.EPOLLIN | select.EPOLLONESHOT)
+    until(lambda: order.extend(fd for fd, _ in poller.poll(0)) or endpoint.fileno() in order, "the data arrives")
+    assert order.index(endpoint.fileno()) < len(socks) // 2
     assert all(sock.recv(1) == b"\x16" for sock in waiting)
 
 
@@ -295,9 +300,9 @@ def test_no_handshake_is_computed_for_a_client_that_has_left(site):
 
 
 def test_a_route_is_deleted_while_handshakes_wait(site):
-    site.apply(certificate(site.namespace, issue("db.test", ROOT, key=rsa.generate_private_key(65537, 4096))))
+    site.apply(certificate(site.namespace, issue("db.test", ROOT, key=costly_key() if SCALE else None)))
     site.route()
-    socks = [site.plain(site.owner).sock for _ in range(300)]
+    socks = [site.plain(site.owner).sock for _ in range(sized(60, 300))]
     hello = site.client_hello()
     for sock in socks:
         sock.sendall(hello)
@@ -396,7 +401,7 @@ def client_hello(site):
 
 
 def test_a_stalled_handshake_times_out_or_makes_room(site):
-    site.settings(limits={"handshakes": 1}, timeouts={"clientHeader": "500ms"})
+    site.settings(limits={"handshakes": 1}, timeouts={"clientHeader": "2s"})
     site.route()
     stalled = [site.plain(site.owner) for _ in range(3)]
     for wire in stalled:
