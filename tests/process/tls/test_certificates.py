@@ -12,7 +12,7 @@ import pytest
 from support.api import backend, documents, route
 from support.pki import Pki
 from support.ports import free_port
-from support.wait import until
+from support.wait import SLOW, until
 
 SECRET = "PRIVATE KEY"
 
@@ -51,7 +51,7 @@ def shown(node, name):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    with socket.create_connection(("127.0.0.1", node.https_port), timeout=10) as plain:
+    with socket.create_connection(("127.0.0.1", node.https_port), timeout=10 * SLOW) as plain:
         with context.wrap_socket(plain, server_hostname=name) as sock:
             return sock.getpeercert(binary_form=True)
 
@@ -62,7 +62,7 @@ def der_of(leaf):
 
 def ask(node, host, ca, path="/"):
     context = ssl.create_default_context(cafile=ca)
-    with socket.create_connection(("127.0.0.1", node.https_port), timeout=10) as plain:
+    with socket.create_connection(("127.0.0.1", node.https_port), timeout=10 * SLOW) as plain:
         with context.wrap_socket(plain, server_hostname=host) as sock:
             sock.sendall(f"GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
             answer = b""
@@ -158,7 +158,7 @@ def test_it_is_chosen_by_name_and_replaced_live(node, pki):
     assert ask(node, "a.shop.test", ca).startswith(b"HTTP/1.1 200")
 
     context = ssl.create_default_context(cafile=ca)
-    plain = socket.create_connection(("127.0.0.1", node.https_port), timeout=10)
+    plain = socket.create_connection(("127.0.0.1", node.https_port), timeout=10 * SLOW)
     with context.wrap_socket(plain, server_hostname="a.shop.test") as sock:
         renewed = pki.leaf("a.shop.test", label="renewed")
         node.api.apply(documents(certificate("exact", renewed)))
@@ -219,7 +219,7 @@ def status_of(node, host, ca, leaf=None, path="/"):
     if leaf is not None:
         context.load_cert_chain(leaf.cert, leaf.key)
     try:
-        with socket.create_connection(("127.0.0.1", node.https_port), timeout=10) as plain:
+        with socket.create_connection(("127.0.0.1", node.https_port), timeout=10 * SLOW) as plain:
             with context.wrap_socket(plain, server_hostname=host) as sock:
                 sock.sendall(f"GET {path} HTTP/1.1\r\nHost: {host}\r\n"
                              "Connection: close\r\n\r\n".encode())
@@ -288,7 +288,7 @@ def shown_for(node, name, cipher):
     context.maximum_version = ssl.TLSVersion.TLSv1_2
     context.set_ciphers(cipher)
     try:
-        with socket.create_connection(("127.0.0.1", node.https_port), timeout=10) as plain:
+        with socket.create_connection(("127.0.0.1", node.https_port), timeout=10 * SLOW) as plain:
             with context.wrap_socket(plain, server_hostname=name) as sock:
                 return sock.getpeercert(binary_form=True)
     except ssl.SSLError:

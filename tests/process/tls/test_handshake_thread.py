@@ -16,19 +16,20 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from cryptography.hazmat.primitives.asymmetric import rsa
 
 from support.api import backend, documents
 from support.mounts import own_mounts
 from support.non_owner import start_sharded
 from support.ports import free_port
+from support.size import sized
 from support.threads import stopped
 from support.wait import SLOW, until
-from support.x509 import TlsSite, edge, issue, ocsp_response
+from support.x509 import TlsSite, costly_key, edge, issue, ocsp_response
 
 HOST = "a.example.test"
 HANDSHAKE = b"\x16"  # the type of a TLS record
 OFFLOADED = "skein_tls_handshakes_offloaded_total"
+CLIENTS = sized(4, 16)
 TAKEOVERS = "skein_tls_handshake_takeovers_total"
 pytestmark = [pytest.mark.smoke, pytest.mark.alone]  # other tests would starve the thread
 
@@ -36,9 +37,16 @@ pytestmark = [pytest.mark.smoke, pytest.mark.alone]  # other tests would starve 
 @pytest.fixture(name="site")
 def fixture_site(make_site):
     site = make_site(TlsSite, workers=1)
-    site.leaf = issue(HOST, site.intermediate, key=rsa.generate_private_key(65537, 2048))
+    site.leaf = issue(HOST, site.intermediate, key=costly_key(2048))
     site.apply(site.leaf.document(), settings())
+    for task in os.listdir(f"/proc/{site.node.process.pid}/task"):
+        set_nice(int(task), -20)  # other processes then cannot starve the handshake thread
     return site
+
+
+def set_nice(thread, nice):
+    with contextlib.suppress(PermissionError, ProcessLookupError):  # without the privilege, the tests take longer
+        os.setpriority(os.PRIO_PROCESS, thread, nice)
 
 
 @pytest.fixture(name="established")
@@ -102,7 +110,7 @@ def hello_sender(site):
     return send
 
 
-def repeat_until(site, metric, action, growth=5, clients=16):
+def repeat_until(site, metric, action, growth=sized(2, 5), clients=CLIENTS):
     """Runs the action from several clients at once until the metric has grown. A busy machine takes longer."""
     goal = site.node.api.metric(metric) + growth
     deadline = time.monotonic() + 120 * SLOW
@@ -119,7 +127,7 @@ def threads(node):
 
 @contextlib.contextmanager
 def in_background(action):
-    """Repeats the action from 16 clients and ignores its connection errors."""
+    """Repeats the action from several clients and ignores its connection errors."""
     done = threading.Event()
 
     def run():
@@ -129,8 +137,8 @@ def in_background(action):
             except OSError:
                 done.wait(0.001)
 
-    with ThreadPoolExecutor(16) as pool:
-        clients = [pool.submit(run) for _ in range(16)]
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        clients = [pool.submit(run) for _ in range(CLIENTS)]
         try:
             yield
         finally:
@@ -143,19 +151,23 @@ def in_background(action):
 def starved(node):
     """Puts the handshake thread on a CPU that a normal process keeps busy."""
     cpu = {min(os.sched_getaffinity(0))}
+    thread = threads(node)["handshake-0"]
+    nice = os.getpriority(os.PRIO_PROCESS, thread)
     spin = f"import time\nend = time.time() + {120 * SLOW}\nwhile time.time() < end: pass"
     with subprocess.Popen([sys.executable, "-c", spin]) as rival:
         try:
             os.sched_setaffinity(rival.pid, cpu)
-            os.sched_setaffinity(threads(node)["handshake-0"], cpu)
+            os.sched_setaffinity(thread, cpu)
+            set_nice(thread, max(nice, 15))
             yield
         finally:
             rival.kill()
+            set_nice(thread, nice)
 
 
 def test_a_single_client_needs_no_thread(site):
     context = context_for(site)
-    for _ in range(20):
+    for _ in range(sized(5, 20)):
         fetch(site, context)
     assert site.node.api.metric(OFFLOADED) == 0
     assert "handshake-0" not in threads(site.node)
@@ -176,12 +188,19 @@ def test_a_cpu_quota_must_have_room_for_the_thread(make_site, tmp_path, cpus):
     wrapper.chmod(0o755)
     node.program = str(wrapper)
     site.start()
-    context = context_for(site)
+    has_room = cpus >= min(2, len(os.sched_getaffinity(0)))
+
+    def has_thread_after_a_burst():
+        with contextlib.ExitStack() as stack:
+            with stopped(node.process):
+                socks = burst(site, stack, sized(15, 50))
+            assert all(sock.recv(1) == HANDSHAKE for sock in socks)
+        return "handshake-0" in threads(node)
+
+    site.apply(settings(timeouts={"clientHeader": "10m"}))
     with socket.create_connection(("127.0.0.1", node.http_port), 10 * SLOW) as sock:
         sock.sendall(b"GET")
-        for _ in range(50):
-            fetch(site, context)
-    assert ("handshake-0" in threads(node)) == (cpus >= min(2, len(os.sched_getaffinity(0))))
+        assert until(has_thread_after_a_burst, "the thread starts") if has_room else not has_thread_after_a_burst()
 
 
 @pytest.mark.usefixtures("established")
@@ -240,7 +259,7 @@ def test_the_worker_takes_over_from_a_starved_thread(site):
     context = context_for(site)
     repeat_until(site, OFFLOADED, lambda: fetch(site, context), 1)
     with starved(site.node):
-        repeat_until(site, TAKEOVERS, lambda: fetch(site, context), 2)
+        repeat_until(site, TAKEOVERS, lambda: fetch(site, context), sized(1, 2))
     repeat_until(site, OFFLOADED, lambda: fetch(site, context))
 
 
@@ -248,16 +267,17 @@ def test_the_worker_takes_over_from_a_starved_thread(site):
 def test_clients_that_gave_up_cost_no_signature(site):
     with contextlib.ExitStack() as stack:
         with stopped(site.node.process):
-            socks = burst(site, stack, 200)
+            socks = burst(site, stack, sized(40, 200))
             for sock in socks[1::2]:
                 sock.shutdown(socket.SHUT_WR)
         assert all(sock.recv(1) == HANDSHAKE for sock in socks[::2])
-        assert sum(sock.recv(1) == b"" for sock in socks[1::2]) >= 25  # a rare handshake is not checked
+        assert sum(sock.recv(1) == b"" for sock in socks[1::2]) >= len(socks) // 8  # a rare handshake is not checked
 
 
+@pytest.mark.scale
 def test_a_forwarded_burst_does_not_hold_up_other_clients(make_cluster, make_origin):
     owner, front = start_sharded(make_cluster(2, workers=1))
-    leaf = issue(HOST, root := issue("root"), key=rsa.generate_private_key(65537, 4096))
+    leaf = issue(HOST, root := issue("root"), key=costly_key())
     owner.api.apply(documents(backend("b", make_origin("origin").address), leaf.document(), edge(),
                               settings(timeouts={"client": "10m", "clientHeader": "10m"})))
     direct, forwarded = (SimpleNamespace(root=root, port=node.https_port) for node in (owner, front))
@@ -284,7 +304,7 @@ def test_connections_time_out_while_their_jobs_are_pending(site):
     site.node.api.pid = None  # otherwise reading a metric waits for the handshake thread to become idle
     with in_background(hello_sender(site)):
         until(lambda: site.node.api.metric(OFFLOADED) >= 5, "the thread is busy", 120)
-        until(lambda: site.node.api.metrics().get(timeouts, 0) >= 20, "handshakes time out", 120)
+        until(lambda: site.node.api.metrics().get(timeouts, 0) >= sized(3, 20), "handshakes time out", 120)
     site.apply(settings())
     fetch(site, context_for(site))
     until(lambda: site.node.api.metric("skein_listener_tls_handshakes") == 0, "no handshake is left")

@@ -6,6 +6,7 @@ import os
 import socket
 import ssl
 import threading
+import time
 
 import pytest
 
@@ -13,6 +14,7 @@ from support import gauge
 from support.pki import PAST, Pki, TlsNginx, TlsScript, close_notify, server_context
 from support.ports import free_port
 from support.proxy_driver import OK, Driver, Script, Wire, dial, get
+from support.size import sized
 from support.wait import SLOW, until
 
 pytestmark = pytest.mark.smoke
@@ -392,7 +394,7 @@ def test_idle_connections_that_end_are_replaced(world, polite):
     origin = world.origin(one)
     driver = world.serve(origin)
     assert fetch(driver)[0] == 200
-    assert ended.wait(10)
+    assert ended.wait(10 * SLOW)
     assert fetch(driver, method="POST", fields="Content-Length: 0\r\n")[0] == 200
     assert origin.accepted == 2
 
@@ -468,7 +470,7 @@ def test_large_bodies_both_ways(world, version, chunked):
 
     origin = world.origin(echo, version=version)
     driver = world.serve(origin)
-    body = os.urandom(1 << 16) * 64
+    body = os.urandom(1 << 16) * sized(16, 64)
     wire = dial(driver.port, 30)
 
     def send():
@@ -639,7 +641,7 @@ def test_changes_under_load(world, pki):
 
     def client(number):
         wire = dial(driver.port, 30)
-        for i in range(120):
+        for i in range(sized(25, 120)):
             path = f"/{'one' if (i + number) % 3 else 'two'}/{number}/{i}"
             status, _, body = get(wire, path)
             if status != 200 or body != path.encode():
@@ -654,6 +656,7 @@ def test_changes_under_load(world, pki):
         turn += 1
         configure(turn % 3 + 1)
         driver.cmd("reclaim")
+        time.sleep(sized(0.03, 0))
     for thread in threads:
         thread.join()
     assert not faults, faults[:5]
@@ -694,7 +697,7 @@ def test_tls_on_both_sides(world, pki, version):
     target(driver, pki)
     driver.backend("b", origin, idle_ms=600000)
     connect = https(driver, pki)
-    for size in (0, 1, 16384, 100_000, 4_000_000):
+    for size in (0, 1, 16384, 100_000, sized(500_000, 4_000_000)):
         body = os.urandom(size)
         wire = connect()
         for _ in range(2):
@@ -712,7 +715,7 @@ def test_tls_on_both_sides(world, pki, version):
 
 @pytest.mark.parametrize("protocols", ["TLSv1.2", "TLSv1.3"])
 def test_nginx(world, pki, tmp_path, protocols):
-    files = {f"{size}": os.urandom(size) for size in (1, 1000, 16384, 100_000, 3_000_000)}
+    files = {f"{size}": os.urandom(size) for size in (1, 1000, 16384, 100_000, sized(500_000, 3_000_000))}
     files["index.html"] = b"hello"
     nginx = world.keep(TlsNginx(tmp_path, pki.leaf(NAME, kind="rsa"), free_port(), files, protocols))
     driver = world.serve(nginx)

@@ -11,6 +11,7 @@ import pytest
 from support.api import backend, documents, route
 from support.pki import Pki
 from support.ports import free_port
+from support.size import sized
 from support.visit import VERSIONS, context_of, visit
 from support.wait import SLOW, until
 
@@ -71,15 +72,17 @@ def test_every_pair_and_a_chain_of_tickets_used_once(nodes, show):
     assert failed == 0
     context = context_of("1.3")
     session = visit(nodes[0], context)[1]
-    for i in range(20):
+    for i in range(sized(4, 20)):
         reused, session = visit(nodes[i % 3], context, session)
         assert reused, f"link {i}"
 
 
 def test_under_rotation(nodes, show):
     nodes[0].api.put("settings", "default", {"tls": {"tickets": {"rotation": "5s", "life": "5s"}}})
-    seen, failed, total, end = set(), 0, 0, time.monotonic() + (120 if LONG else 12)
-    while time.monotonic() < end:
+    seen, failed, total, end = set(), 0, 0, time.monotonic() + (120 if LONG else sized(0, 12))
+    while time.monotonic() < end or len(seen) < 2:
+        assert time.monotonic() < end + 30 * SLOW, "the key does not change"
+        time.sleep(sized(1, 0))
         seen.update(seals(nodes[0]))
         bad, count = every_pair(nodes)
         failed, total = failed + bad, total + count
@@ -98,7 +101,7 @@ def test_over_restarts(nodes):
                 assert reused, (version, node.name)
                 sessions[version] = later if version == "1.3" else sessions[version]
 
-    for node in nodes:  # one after the other
+    for node in sized(nodes[:1], nodes):  # one after the other
         node.stop()
         start(node, nodes)
         node.wait_ready()
@@ -112,7 +115,7 @@ def test_over_restarts(nodes):
     all_resume()
 
 
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", sized(["1.3"], VERSIONS))
 def test_what_is_refused(nodes, version):
     context = context_of(version)
     old = visit(nodes[0], context)[1]
@@ -213,7 +216,7 @@ def attempt(node, context, session):
 def test_a_client_certificate_that_has_expired_since(clients):
     clients.demand("people")
     good = clients.pki.leaf("long", ca="people", usage="clientAuth")
-    life = 5 * SLOW
+    life = sized(8, 5 * SLOW)
     short = clients.pki.leaf("short", ca="people", usage="clientAuth",
                              span=(stamp(-60), stamp(life)))
     over = time.monotonic() + life + 1

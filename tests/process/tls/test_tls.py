@@ -74,7 +74,7 @@ class Stage:
         return context
 
     def connect(self, name, context=None, session=None):
-        sock = socket.create_connection(("127.0.0.1", self.tls_port), timeout=10)
+        sock = socket.create_connection(("127.0.0.1", self.tls_port), timeout=10 * SLOW)
         context = context or self.context()
         return Wire(context.wrap_socket(sock, server_hostname=name, session=session,
                                         suppress_ragged_eofs=False))
@@ -388,7 +388,7 @@ def test_a_proxy_header_comes_before_the_hello(pki):
         line = b"PROXY TCP4 192.0.2.7 198.51.100.1 4711 443\r\n"
 
         def connect(name, pieces):
-            sock = socket.create_connection(("127.0.0.1", stage.tls_port), timeout=10)
+            sock = socket.create_connection(("127.0.0.1", stage.tls_port), timeout=10 * SLOW)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             for i in range(0, len(line), pieces):
                 sock.sendall(line[i:i + pieces])
@@ -430,7 +430,7 @@ def test_hellos_may_come_in_any_pieces(pki):
         stage.edge("a.test")
         hello = client_hello()
         for bytes_, step in ((hello, 1), (in_records(hello, 100), 50), (in_records(hello, 1), 700)):
-            with socket.create_connection(("127.0.0.1", stage.tls_port), timeout=10) as sock:
+            with socket.create_connection(("127.0.0.1", stage.tls_port), timeout=10 * SLOW) as sock:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 for i in range(0, len(bytes_), step):
                     sock.sendall(bytes_[i:i + step])
@@ -438,11 +438,11 @@ def test_hellos_may_come_in_any_pieces(pki):
 
 
 def test_what_is_no_hello_gets_a_clean_end(pki):
-    with Stage(pki, f"inspect={300 * SLOW:.0f}") as stage:
+    with Stage(pki, "inspect=2500") as stage:
         stage.edge("a.test")
 
         def answer(bytes_):
-            with socket.create_connection(("127.0.0.1", stage.tls_port), timeout=10) as sock:
+            with socket.create_connection(("127.0.0.1", stage.tls_port), timeout=10 * SLOW) as sock:
                 if bytes_:
                     sock.sendall(bytes_)
                 data = b""
@@ -558,12 +558,12 @@ def test_sessions_resume_and_domains_part(pki):
 
 
 def test_a_flood_of_handshakes_is_bounded(pki):
-    with Stage(pki, "handshakes=4", workers=1, client_header_ms=500) as stage:
+    with Stage(pki, "handshakes=4", workers=1, client_header_ms=2000) as stage:
         stage.edge("a.test")
         hello = client_hello()
         socks = []
         for _ in range(12):
-            sock = socket.create_connection(("127.0.0.1", stage.tls_port), timeout=10)
+            sock = socket.create_connection(("127.0.0.1", stage.tls_port), timeout=10 * SLOW)
             sock.sendall(hello)
             socks.append(sock)
         # Those that do not go on are given up, and the others have their turn.

@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from support import stored_rows
 from support.api import backend, documents, route
 from support.pki import Leaf, TlsScript, server_context
+from support.size import sized
 from support.wait import SLOW, until
 from support.x509 import DAY, TlsSite, crl, edge, issue, stapled
 
@@ -109,7 +110,7 @@ def test_only_good_ocsp_responses_are_stapled(site):
             (stapled(site, ca, expires=-DAY), "expired at"), (stapled(site, ca, status="REVOKED"), "revoked"),
             (stapled(site, ca, status="UNKNOWN"), "unknown"), (stapled(site, issue("stranger")), "not signed by"),
             (stapled(site, issue("customer", ca)), "not signed by")):
-        for chain in (site.leaf.chain, site.leaf.pem):
+        for chain in sized([site.leaf.chain], (site.leaf.chain, site.leaf.pem)):
             document["spec"]["chain"] = chain
             warnings = site.apply(document)
             assert warning in warnings and bool(warnings) == bool(warning)
@@ -132,6 +133,7 @@ def test_an_expired_crl_has_a_warning(site):
 
 
 @pytest.mark.timing
+@pytest.mark.scale
 def test_expiry_is_noticed_without_a_write(site):
     life = 7 * SLOW
     short = issue("short", site.root, ca=True, expires=life)

@@ -75,6 +75,7 @@ def test_curl_does_not_get_it_below_the_profile(edge):
 
 @pytest.mark.skipif(shutil.which("chromium") is None, reason="chromium is not installed")
 @pytest.mark.timing
+@pytest.mark.scale
 def test_chromium_shows_the_page(edge, tmp_path):
     node, port = edge
     public = _run("openssl", "x509", "-in", node.cert, "-pubkey", "-noout").stdout

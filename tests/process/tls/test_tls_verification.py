@@ -15,6 +15,7 @@ from support import releases
 from support.api import apply, backend, documents, route
 from support.future import https, https_port, start
 from support.pki import TlsScript
+from support.size import sized
 from support.tls_peers import FIRST, FOREIGN, ROOT, SECOND, SERVER, VARIABLES, key_file, nginx
 from support.wait import SLOW, until
 from support.x509 import DAY, Identity, crl, issue
@@ -94,7 +95,7 @@ def test_client_certificates(nodes: Any, tmp_path: pathlib.Path) -> None:
             client = Client(tmp_path, nodes.origin, identity)
             for name in POLICIES:
                 expected = client.get(reference, name)
-                for node in nodes:
+                for node in sized([nodes.front], nodes):
                     found = client.get(node.https_port, name)
                     if (who, name) == ("expired", "any"):  # nginx refuses this one
                         assert found and found["c-verify"] == "FAILED:certificate has expired"
