@@ -26,6 +26,7 @@ from support.client import send_raw
 from support.cluster import BIN
 from support.origin import Origin
 from support.ports import free_port
+from support.size import sized
 from support.waf_program import SkeinWaf, field
 from support.wait import until
 
@@ -207,7 +208,8 @@ def test_no_spelling_of_a_path_leaves_the_waf_or_borrows_an_exclusion(nodes):
     assert nodes.mock.seen["/app/explained"].empty()
 
 
-@pytest.mark.parametrize("options", [[], ["-HTransfer-Encoding: chunked"], ["-HExpect: 100-continue"]])
+@pytest.mark.parametrize("options", [["-HTransfer-Encoding: chunked"], ["-HExpect: 100-continue"],
+                                     pytest.param([], marks=pytest.mark.scale)])
 def test_the_endpoint_and_its_mirror_get_the_inspected_bytes(nodes, options):
     with Server() as mirror:
         apply(nodes, backend("mirror", mirror.address), site("bytes", spec={"mirrors": [{"backend": "mirror"}]}))
@@ -249,7 +251,8 @@ def test_bodies_beyond_the_limit(nodes):
     with begin(nodes[1], "reject", "/early", "Content-Length: 101", "Expect: 100-continue") as sock:
         assert sock.recv(12) == b"HTTP/1.1 413"
     assert "waf.bodyBytes" in logged(nodes, "reject", "/early")["cause"]
-    assert send(nodes[1], "largest", None, "/", "POST", bytes(16 * MIB)).json()["body"] == digest(bytes(16 * MIB))
+    large = bytes(sized(2, 16) * MIB)
+    assert send(nodes[1], "largest", None, "/", "POST", large).json()["body"] == digest(large)
 
 
 def test_compressed_bodies_are_refused(nodes):
@@ -353,6 +356,7 @@ def test_retries_and_pipelined_requests_keep_their_bodies(nodes):
         assert busy.count and [body for *_, body in up.requests] == [bodies[0], *bodies[2:]] * 2
 
 
+@pytest.mark.parametrize("proto", [h2, pytest.param(h3, marks=pytest.mark.scale)], ids=["h2", "h3"])
 def test_many_streams_buffer_on_one_http2_connection(nodes, proto):
     apply(nodes, site("streams"),
           {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": {"http3": True}}})
@@ -371,7 +375,7 @@ def test_many_streams_buffer_on_one_http2_connection(nodes, proto):
 
 def test_slow_and_departed_clients_hold_only_what_they_sent(nodes):
     apply(nodes, site("patient"), site("hasty", spec={"timeouts": {"client": "1s"}}),
-          site("lenient", mode="Detect", timeout="200ms"))
+          site("lenient", mode="Detect", timeout="2s"))
     with begin(nodes[1], "patient", "/left", f"Content-Length: {MIB}") as sock:
         sock.sendall(bytes(10000))
         until(lambda: 10000 < buffered(nodes) < 20000, "the bytes that arrived are counted")

@@ -12,6 +12,7 @@ import pytest
 
 from support import client
 from support.origin import Nginx
+from support.size import sized
 from support.waf_program import HEADERS, SKEIN_WAF, ModSecurityNginx, SkeinWaf, descendants, field, message
 from support.wait import SLOW, until
 
@@ -59,7 +60,7 @@ def status_of(sock):
     return int(sock.recv(4096).split()[1])
 
 
-@pytest.mark.parametrize("level", [1, 4])
+@pytest.mark.parametrize("level", sized([1], [1, 4]))
 def test_verdicts_equal_those_of_nginx(waf, tmp_path, request, level):
     cases = [
         ("/",), ("/shop?item=12&sort=price",), (f"/?id={SQL}",), ("/?f=../../etc/passwd",), ("/?q=a%00b",),
