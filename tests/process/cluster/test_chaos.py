@@ -12,6 +12,7 @@ import pytest
 
 from support import chaos
 from support.api import backend, documents, route
+from support.size import SCALE, sized
 from support.wait import SLOW
 
 _LONG = os.environ.get("SKEIN_LONG") == "1"
@@ -24,13 +25,13 @@ def _seeds():
     if text:
         first, _, last = text.partition("-")
         return list(range(int(first), int(last or first) + 1))
-    return list(range(1, 31)) if _LONG else [8, 15] if SLOW <= 2 else [8]
+    return list(range(1, 31)) if _LONG else [8, 15] if SCALE and SLOW <= 2 else [8]
 
 
 @pytest.mark.parametrize("seed", _seeds())
 def test_chaos(make_cluster, make_origin, show, seed):
     rng = random.Random(seed)
-    seconds = 20 if _LONG else 9
+    seconds = 20 if _LONG else sized(4, 9)
     cluster = make_cluster(rng.choice((3, 3, 3, 4, 5)))
     origins = {name: make_origin(name) for name in ("web-a", "web-b")}
     cluster.start()
@@ -42,7 +43,7 @@ def test_chaos(make_cluster, make_origin, show, seed):
             route("steady", chaos.Probers.HOST, "web-a"),
         ),
     )
-    ballast = chaos.ballast(rng.choice((0, 50, 800)), seed)
+    ballast = chaos.ballast(rng.choice((0, 50, sized(100, 800))), seed)
     if ballast:
         cluster[1].api.apply(documents(*ballast))
     history = chaos.History()

@@ -12,6 +12,7 @@ from support.cluster import skeinctl
 from support.damage import HOST, LOSE_ADMIN, assert_sound, back_up, discard_tombstones, edit, names, routes, set_up
 from support.guarded import never_open
 from support.netns import private_network
+from support.size import sized
 from support.wait import until
 
 
@@ -25,7 +26,7 @@ def test_peers_repair_lost_and_stale_rows(make_cluster, make_origin, tmp_path):
     discard_tombstones(cluster[0])
     cluster.wait_in_step(60)
     stale = f"ATTACH '{backup}' AS old; REPLACE INTO entry SELECT * FROM old.entry"
-    with never_open(cluster, lambda: [(HOST, "/admin"), ("deleted.test", "/")], 0.01):
+    with never_open(cluster, lambda: [(HOST, "/admin"), ("deleted.test", "/")], sized(0.05, 0.01)):
         for node, script in ((first, LOSE_ADMIN), (second, stale + "; DELETE FROM deletion"),
                              (third, LOSE_ADMIN + "; DELETE FROM checksum")):
             node.kill()

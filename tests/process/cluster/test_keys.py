@@ -13,6 +13,7 @@ from support.api import backend, documents, route
 from support.cluster import make_key
 from support.pki import Pki
 from support.ports import free_port
+from support.size import sized
 from support.visit import context_of, visit
 from support.wait import SLOW, until
 
@@ -85,7 +86,7 @@ class Writer(threading.Thread):
         self.start()
 
     def run(self):
-        while not self.over.wait(0.01):
+        while not self.over.wait(sized(0.1, 0.01)):
             name = f"{self.node.name}-{self.count}"
             answer = self.node.api.call("PUT", f"/v1/namespaces/{name}",
                                         {"kind": "Namespace", "metadata": {"name": name}})
@@ -139,7 +140,7 @@ def test_a_node_that_was_down(nodes):
     first, late, old = nodes[0], nodes[2], lines(nodes[0])
     late.end()
     until(lambda: "r3" not in members(first), "r3 is away")
-    result = first.ctl("key", "rotate", "--keep", f"{6 * SLOW:.0f}s")
+    result = first.ctl("key", "rotate", "--keep", f"{sized(3, 6) * max(SLOW, 2):.0f}s")
     assert result.returncode == 0, result.stdout + result.stderr
     assert lines(late) == old != lines(first)[:1]
     start(late, nodes)

@@ -4,6 +4,7 @@ The mixed cluster needs the programs of 0.2.0; see support/releases.py.
 """
 
 import contextlib
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from support import gossip_filter, releases
 from support.api import backend, documents, route
 from support.netns import private_network
+from support.size import sized
 from support.wait import until
 
 A, B, C, D, E = (f"127.9.0.{number}:80" for number in range(1, 6))
@@ -214,10 +216,10 @@ def has_winners(node):
 @contextlib.contextmanager
 def only_written_lists(nodes):
     """Reads all lists of all nodes again and again, and fails on one that no side wrote."""
-    done = []
+    done = threading.Event()
 
     def read():
-        while not done:
+        while not done.wait(sized(0.05, 0)):
             for node in nodes:
                 for name, lists in LISTS.items():
                     assert endpoints_of(node, name) in [plain(A, B), *lists], (node.name, name)
@@ -227,7 +229,7 @@ def only_written_lists(nodes):
         try:
             yield
         finally:
-            done.append(True)
+            done.set()
         reader.result()
 
 
@@ -291,7 +293,7 @@ def test_concurrent_prunes_keep_what_the_later_one_keeps(make_private_cluster):
 @pytest.mark.parametrize("size", SIZES)
 def test_lists_written_through_all_nodes_never_mix(make_cluster, size):
     cluster = make_cluster(size, workers=1).start()
-    lists = [plain(A, *(f"127.10.{turn}.{number}:80" for number in (1, 2))) for turn in range(60)]
+    lists = [plain(A, *(f"127.10.{turn}.{number}:80" for number in (1, 2))) for turn in range(sized(15, 60))]
     apply_everywhere(cluster, listed("web", lists[0]))
     for turn, items in enumerate(lists):
         cluster[turn % size].api.apply([listed("web", items)], ack=None)

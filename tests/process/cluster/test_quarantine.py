@@ -21,7 +21,7 @@ def _stop(*nodes):
 
 
 def test_a_node_returns_after_its_deletions_are_forgotten(make_cluster):
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, workers=1)
     cluster.start()
     first, second, away = cluster
     old = [route(f"old{i}", f"old{i}.example.com", "web") for i in range(OLD)]
@@ -35,8 +35,7 @@ def test_a_node_returns_after_its_deletions_are_forgotten(make_cluster):
     cluster.restart(first)
     cluster.restart(second)
     cluster.wait_ready()
-    gone = [f"old{i}" for i in range(OLD)]
-    assert first.ctl("delete", "route", *gone).returncode == 0
+    first.api.apply(documents(*old), "?delete=1", ack=None)
     cluster.wait_in_step()
     _stop(first, second)
 
@@ -90,7 +89,7 @@ def test_a_policy_in_quarantine_closes_its_routes(make_cluster, make_origin):
     cluster.wait_ready()
     until(lambda: first.api.metric("skein_gossip_rows_purged_total") >= 1, "the deletion is forgotten")
     cluster.restart(away, env=DAYS_91).wait_ready()
-    until(lambda: "Policy/default/sealed" in first.ctl("quarantine").stdout, "the Policies are in quarantine", 40)
+    until(lambda: "Policy/default/sealed" in first.ctl("quarantine").stdout, "the Policies are in quarantine", 40, 0.5)
     _stop(first)
     cluster.restart(first, env=DAYS_91).wait_ready()
     assert [first.get(host).status for host in hosts] == [503, 503, 200]

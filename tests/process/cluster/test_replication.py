@@ -9,11 +9,13 @@ import pytest
 
 from support import client
 from support.api import backend, documents, route
+from support.size import sized
 from support.wait import SLOW, until
 
 
 @pytest.mark.timing
 @pytest.mark.alone
+@pytest.mark.scale
 def test_apply_serves_elsewhere_within_100_ms(cluster, make_nginx, tmp_path, show):
     """Median of 20, from the start of `skeinctl apply` to the first answer of node 3, less what a command
     costs that only reads: to start a process takes much of it where the machine is slow."""
@@ -179,7 +181,7 @@ def test_no_acknowledged_write_is_lost_when_all_are_killed(cluster, make_origin,
     threads = [threading.Thread(target=write, args=(i,)) for i in range(3)]
     for thread in threads:
         thread.start()
-    until(lambda: min(len(w) for w in written) >= 100, "100 writes on each node", 60)
+    until(lambda: min(len(w) for w in written) >= sized(25, 100), "enough writes on each node", 60)
     for node in cluster:
         node.process.kill()
     for node in cluster:

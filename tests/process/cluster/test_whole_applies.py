@@ -1,4 +1,4 @@
-"""On eight nodes, an apply takes effect whole or not at all, and after everything that its writer had seen."""
+"""On every node, an apply takes effect whole or not at all, and after everything that its writer had seen."""
 
 import pytest
 
@@ -6,7 +6,10 @@ from support import gossip_filter
 from support.api import backend, documents, route
 from support.guarded import filler, never_open, open_route, protected_route
 from support.netns import private_network
+from support.size import sized
 from support.wait import until
+
+PAUSE = sized(0.005, 0)
 
 
 @pytest.fixture(name="network")
@@ -17,7 +20,7 @@ def _network():
 
 @pytest.fixture(name="nodes")
 def _nodes(network, make_cluster, make_origin):
-    cluster = gossip_filter.start_all(make_cluster(8, workers=1))
+    cluster = gossip_filter.start_all(make_cluster(sized(3, 8), workers=1))
     cluster[0].api.apply(documents(backend("web", make_origin("web").address)))
     yield cluster
     gossip_filter.drop()
@@ -29,11 +32,11 @@ def wait_served(nodes, host):
 
 
 def test_no_node_serves_a_part_of_an_apply_or_a_later_apply_first(nodes):
-    for turn, writer in enumerate(nodes.nodes[:4]):
+    for turn, writer in enumerate(nodes.nodes[:sized(2, 4)]):
         whole, ordered, wild = (f"{name}{turn}" for name in ("whole", "ordered", "wild"))
         targets = [(f"{whole}.test", "/admin"), (f"{ordered}.test", "/admin"), (f"admin.{wild}.test", "/")]
-        with never_open(nodes, lambda: targets):
-            writer.api.apply(documents(open_route(whole, f"{whole}.test"), *filler(whole, 300),
+        with never_open(nodes, lambda: targets, PAUSE):
+            writer.api.apply(documents(open_route(whole, f"{whole}.test"), *filler(whole, sized(100, 300)),
                                        protected_route(whole, f"{whole}.test")), ack=None)
             wait_served(nodes, f"{whole}.test")
 
@@ -43,7 +46,7 @@ def test_no_node_serves_a_part_of_an_apply_or_a_later_apply_first(nodes):
 
             # Both orders, because the data plane must not depend on which host it compiles first.
             first, last = (f"a{wild}", f"z{wild}")[::1 if turn % 2 else -1]
-            both = [open_route(first, f"*.{wild}.test"), *filler(wild, 600),
+            both = [open_route(first, f"*.{wild}.test"), *filler(wild, sized(300, 600)),
                     protected_route(last, f"admin.{wild}.test", "/")]
             writer.api.apply(documents(*both[::1 if turn % 2 else -1]), ack=None)
             until(lambda: all(node.get(f"www.{wild}.test").status == 200 for node in nodes), "the wildcard serves")
@@ -52,8 +55,8 @@ def test_no_node_serves_a_part_of_an_apply_or_a_later_apply_first(nodes):
 def test_new_endpoints_are_not_reached_through_the_previous_rules(nodes, make_origin):
     secret = make_origin("secret")
     nodes[0].api.apply(documents(backend("app", "127.0.0.1:9"), route("app", "app.test", "app")))
-    with never_open(nodes, lambda: [("app.test", "/")]):
-        nodes[0].api.apply(documents(backend("app", secret.address), *filler("app", 1000),
+    with never_open(nodes, lambda: [("app.test", "/")], PAUSE):
+        nodes[0].api.apply(documents(backend("app", secret.address), *filler("app", sized(400, 1000)),
                                      route("app", "app.test", "app", allowFrom=["10.0.0.0/8"])), ack=None)
         until(lambda: all(node.get("app.test").status == 403 for node in nodes), "the route is protected", 40)
 
@@ -73,7 +76,7 @@ def test_a_writer_that_dies_during_the_transfer_leaves_nothing_behind(nodes):
     before = [peer.api.metric("skein_gossip_rows_received_total") for peer in peers]
     gossip_filter.drop(f"tcp sport {writer.gossip_port} ct reply bytes > 150000",
                        *gossip_filter.rules(nodes, writer, "tcp", "out"))
-    with never_open(peers, lambda: [("shop.test", "/admin")], pause=0.005):
+    with never_open(peers, lambda: [("shop.test", "/admin")], pause=sized(0.02, 0.005)):
         writer.api.apply(documents(open_route("a", "shop.test"), *filler("m", 2500), protected_route("z", "shop.test")),
                          ack=None)
         until(lambda: any(peer.api.metric("skein_gossip_rows_received_total") > count + 200
@@ -85,7 +88,8 @@ def test_a_writer_that_dies_during_the_transfer_leaves_nothing_behind(nodes):
         peers[0].kill()
         gossip_filter.start_marked(peers[0], nodes.others(peers[0])).wait_ready()
         peers[1].api.apply(documents(route("later", "later.test", "web")))
-        assert [[item["metadata"]["name"] for item in peer.api.list("routes")] for peer in peers] == [["later"]] * 7
+        for peer in peers:
+            assert [item["metadata"]["name"] for item in peer.api.list("routes")] == ["later"]
 
         gossip_filter.start_marked(writer, nodes.others(writer)).wait_ready()
         wait_served(nodes, "shop.test")
@@ -94,7 +98,7 @@ def test_a_writer_that_dies_during_the_transfer_leaves_nothing_behind(nodes):
 def test_a_node_without_tcp_holds_back_all_that_follows_a_write_it_lacks(nodes):
     first, second, *_, filtered = nodes
     gossip_filter.drop(*gossip_filter.rules(nodes, filtered, "tcp"))
-    with never_open(nodes, lambda: [("same.test", "/admin"), ("other.test", "/admin")], pause=0.005):
+    with never_open(nodes, lambda: [("same.test", "/admin"), ("other.test", "/admin")], pause=sized(0.02, 0.005)):
         first.api.apply(documents(*(protected_route(name, f"{name}.test", large=True) for name in ("same", "other"))),
                         ack=None)
         first.api.apply(documents(open_route("same", "same.test")), ack=None)

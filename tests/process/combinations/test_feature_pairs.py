@@ -16,9 +16,10 @@ import pytest
 from support import features, quic
 from support.api import documents
 from support.feature_site import ENDPOINTS, TCP_CLIENTS, Client, FeatureSite, content
+from support.size import sized
 from support.wait import until
 
-SETS = features.covering_sets()
+PARTS = 17  # each test takes one part of the sets
 FILTERS = features.filter_names()
 # The routes to these endpoints get their features from a Policy, and must behave like the others.
 WITH_POLICY = ("http1-tls", "http2")
@@ -34,14 +35,20 @@ def fixture_site(module_site):
     return module_site(FeatureSite, records=True)
 
 
+@pytest.fixture(scope="module", name="sets")
+def fixture_sets():
+    """The search takes seconds, so it must not run whenever pytest collects this file."""
+    return features.covering_sets()
+
+
 def test_every_filter_has_a_sample():
     assert {features.row_of(name) for name in (*features.NAMES, *features.IMPLIED)} - {""} == FILTERS.keys()
 
 
-def test_each_pair_is_covered_or_refused(site):
+def test_each_pair_is_covered_or_refused(site, sets):
     for pair in itertools.combinations(features.NAMES, 2):
         is_one_filter = features.row_of(pair[0]) == features.row_of(pair[1])
-        if not is_one_filter and not any(chosen.issuperset(pair) for chosen in SETS):
+        if not is_one_filter and not any(chosen.issuperset(pair) for chosen in sets):
             response = site.api.call("POST", "/v1/apply", documents(site.route("refused", pair, "http1")))
             assert response.status == 422, pair
 
@@ -145,15 +152,17 @@ def run_set(site, chosen, paths):
     assert records.holders(*credentials) <= allowed
 
 
-@pytest.mark.parametrize("number", range(len(SETS)))
-def test_features_work_together(site, number):
-    run_set(site, SETS[number], paths_of(site, number, TCP_CLIENTS))
+@pytest.mark.parametrize("part", range(PARTS))
+def test_features_work_together(site, sets, part):
+    for number in range(part, len(sets), PARTS):
+        run_set(site, sets[number], paths_of(site, number, TCP_CLIENTS))
 
 
-@pytest.mark.parametrize("number", range(len(SETS)))
-def test_features_work_together_over_http3(site, number):
+@pytest.mark.parametrize("part", range(sized(3, PARTS)))
+def test_features_work_together_over_http3(site, sets, part):
     quic.require()
-    run_set(site, SETS[number] | {"alt_svc"}, paths_of(site, number, ["http1-tls", "http3"]))
+    for number in range(part, len(sets), PARTS):
+        run_set(site, sets[number] | {"alt_svc"}, paths_of(site, number, ["http1-tls", "http3"]))
 
 
 def test_filters_before_authentication_see_no_session(site):

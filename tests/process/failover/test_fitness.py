@@ -13,6 +13,7 @@ from net.tier import (ORIGIN, TierLab, apply, dead_port, filtered, firewall, mis
 from support.api import backend, route, tcp_route
 from support.cluster import BIN
 from support.future import cluster_wide
+from support.size import sized
 from support.threads import frozen_thread, frozen_worker
 from support.wait import SLOW, until
 
@@ -51,7 +52,7 @@ def wait_moved(lab, holder):
 
 
 def statuses(lab, address, **request):
-    return {lab.get(address, host, timeout=5 * SLOW, **request) for host in HOSTS * 2}
+    return {lab.get(address, host, timeout=5 * SLOW, **request) for host in HOSTS * sized(1, 2)}
 
 
 def test_a_worker_hangs_on_every_node(start):
@@ -124,7 +125,7 @@ def test_the_control_thread_hangs_on_every_node(start):
         assert statuses(lab, VIP) == statuses(lab, holder.public) == statuses(lab, other.public) == {200}
 
 
-@pytest.mark.parametrize("pings", [True, False])
+@pytest.mark.parametrize("pings", [True, pytest.param(False, marks=pytest.mark.scale)])
 def test_a_port_passes_nothing(start, pings):
     lab, holder, (other,) = start(2)
     if not pings:
@@ -146,6 +147,7 @@ def test_the_holder_loses_its_peers_and_endpoints(start):
     wait_moved(lab, holder)
 
 
+@pytest.mark.scale
 def test_the_last_node_takes_the_address_although_its_control_thread_hangs(start):
     lab, holder, (other,) = start(2)
     with frozen_thread(holder.process.pid):
@@ -155,7 +157,8 @@ def test_the_last_node_takes_the_address_although_its_control_thread_hangs(start
         wait_moved(lab, other)
 
 
-@pytest.mark.parametrize("action, shards", [("drop", []), ("reject", [cluster_wide("Shard", "all")])])
+@pytest.mark.parametrize("action, shards", [
+    pytest.param("drop", [], marks=pytest.mark.scale), ("reject", [cluster_wide("Shard", "all")])])
 def test_an_upgrade_without_dns_is_refused(start, action, shards):
     lab, node, _ = start(1, *shards)
     with filtered(node, f"udp dport 53 {action}"):
@@ -164,6 +167,7 @@ def test_an_upgrade_without_dns_is_refused(start, action, shards):
         assert statuses(lab, VIP) == {200}
 
 
+@pytest.mark.scale
 def test_the_gateway_fails(start):
     lab, _, _ = start(2)
     ip(f"{lab.prefix}-br", "link set or nomaster")
@@ -172,7 +176,7 @@ def test_the_gateway_fails(start):
     assert statuses(lab, VIP) == {200}
 
 
-@pytest.mark.parametrize("count", [2, 3])
+@pytest.mark.parametrize("count", [2, pytest.param(3, marks=pytest.mark.scale)])
 def test_a_firewall_between_the_nodes_moves_nothing(start, count):
     lab, holder, others = start(count)
     with firewall(holder):
@@ -184,7 +188,7 @@ def test_a_firewall_between_the_nodes_moves_nothing(start, count):
 
 
 @pytest.mark.parametrize("fault", [lambda node: firewall(node, "reject with tcp reset"),
-                                   lambda node: filtered(node, "drop")],
+                                   pytest.param(lambda node: filtered(node, "drop"), marks=pytest.mark.scale)],
                          ids=["rejects peers", "drops clients too"])
 def test_other_firewalls_leave_one_holder(start, fault):
     lab, holder, _ = start(3)
@@ -193,7 +197,8 @@ def test_other_firewalls_leave_one_holder(start, fault):
         assert statuses(lab, VIP) == {200}
 
 
-@pytest.mark.parametrize("action, shards", [("drop", []), ("reject", [cluster_wide("Shard", "all", owners=1)])])
+@pytest.mark.parametrize("action, shards", [
+    pytest.param("drop", [], marks=pytest.mark.scale), ("reject", [cluster_wide("Shard", "all", owners=1)])])
 def test_a_node_restarts_without_dns(start, action, shards):
     lab, node, others = start(3, backend("web", f"{ORIGIN}:8000"), route("web", "other.test", "web"), *shards)
     with restart_without_dns(node, action):
