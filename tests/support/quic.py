@@ -149,7 +149,7 @@ class Connection:
         self._socks = [self.sock]
         self._wake, self._woken = socket.socketpair()
         self._wake.setblocking(False)
-        self._stopped = False
+        self._stopped = self._batching = False
         with self.acting() as quic:
             quic.connect("server", time.monotonic())
         threading.Thread(target=self._run, daemon=True).start()
@@ -159,10 +159,20 @@ class Connection:
         """Yields aioquic's connection, and sends what the caller has queued."""
         with self.changed:
             yield self.quic
-            if not self._stopped:
+            if not self._stopped and not self._batching:
                 self._transmit()
                 with contextlib.suppress(BlockingIOError):
                     self._wake.send(b"x")
+
+    @contextlib.contextmanager
+    def batch(self):
+        """Sends what the block queues at its end, in few packets."""
+        with self.acting():
+            self._batching = True
+            try:
+                yield
+            finally:
+                self._batching = False
 
     def _transmit(self):
         for datagram, _ in self.quic.datagrams_to_send(time.monotonic()):

@@ -66,6 +66,7 @@ class Queues:
         while self.unread(peer, own) != 0:
             if time.monotonic() > deadline:
                 raise AssertionError(f"what was sent to {peer} is not read")
+            time.sleep(0.0001)  # the reader may need this core
 
     def send(self, sock, pieces):
         """Send each piece when the one before was read. False: the other side closed meanwhile."""

@@ -7,6 +7,7 @@ import socket
 import pytest
 
 from support.proxy_driver import Driver, Script, Wire, dial, get, quiet_for
+from support.size import sized
 from support.wait import until
 
 MIB = 1 << 20
@@ -59,7 +60,7 @@ def test_whole_and_again(driver, make_nginx):
 def test_many_at_once(driver, make_nginx):
     nginx = make_nginx("nginx", {"big.bin": BODY})
     driver.serve(nginx.address)
-    wires = [dial(driver.port, 30) for _ in range(20)]
+    wires = [dial(driver.port, 30) for _ in range(sized(5, 20))]
     for wire in wires:
         wire.send("GET /big.bin HTTP/1.1\r\nHost: a.test\r\n\r\n")
     for wire in wires:

@@ -15,12 +15,13 @@ from support import h2, h3
 from support.h2_site import Endpoint, HttpSite, data, headers, reset
 from support.ports import free_port
 from support.proxy_driver import Script, dial
+from support.size import sized
 from support.wait import SLOW, until
 
 MIB = 1 << 20
 CASES = {"auth": 401, "denied": 403, "no-route": 404, "too-large": 413, "rate": 429, "refused": 502, "closed": 502,
          "no-endpoint": 503, "redirect": 308, "fixed": 200, "endpoint": 422, "h2-endpoint": 422}
-PATHS = ["owner", "owner-tls", "front", "front-tls"]
+PATHS = sized(["owner-tls", "front"], ["owner", "owner-tls", "front", "front-tls"])
 
 
 def reject_early(wire, _):
@@ -107,7 +108,8 @@ def test_urllib(site, path, case):
                                      "--http2-prior-knowledge"])
 def test_curl(site, path, options):
     port, scheme = port_of(site, path), "https" if path.endswith("-tls") else "http"
-    for case, body in [("auth", "40"), ("endpoint", "40"), *((case, "4") for case in CASES)]:
+    uploads = [("auth", "40"), ("endpoint", "40"), *((case, "4") for case in CASES)]
+    for case, body in sized([("auth", "4"), ("endpoint", "4")], uploads):
         host = site.hosts[case]
         done = subprocess.run(["curl", "-sSk", "--noproxy", "*", *options.split(), "-o", "/dev/null", "-w",
                                "%{http_code}", "--data-binary", f"@{site.folder / body}", "--resolve",
@@ -116,7 +118,7 @@ def test_curl(site, path, options):
         assert (case, done.stdout, done.stderr) == (case, str(CASES[case]), "")
 
 
-@pytest.mark.parametrize("path", ["owner", "front"])
+@pytest.mark.parametrize("path", sized(["front"], ["owner", "front"]))
 def test_http3(site, path):
     for case, status in CASES.items():
         with h3.connect(getattr(site, path), site.hosts[case]) as peer:

@@ -14,6 +14,7 @@ import pytest
 from support import h2, h3
 from support.h2_site import Endpoint, HttpSite, data, headers, reset
 from support.proxy_driver import Script, dial
+from support.size import SCALE
 
 FRAMING = {"content-length", "transfer-encoding", "connection", "date"}
 ADDED = {"host", "forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto",
@@ -154,8 +155,10 @@ def site(module_site):
     return opened
 
 
-@pytest.fixture(scope="module", ids="-".join,
-                params=itertools.product(["owner", "front"], ["Http1", "Http2", "Http3"], ["Http1", "Http2"]))
+@pytest.fixture(scope="module", ids="-".join, params=(
+    [("front", "Http1", "Http1"), ("owner", "Http1", "Http2"), ("owner", "Http2", "Http1"),
+     ("front", "Http2", "Http2"), ("front", "Http3", "Http1")] if not SCALE else
+    itertools.product(["owner", "front"], ["Http1", "Http2", "Http3"], ["Http1", "Http2"])))
 def link(request, site):
     made = Link(site, *request.param)
     with contextlib.closing(made.endpoint):

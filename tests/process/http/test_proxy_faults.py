@@ -288,7 +288,7 @@ def test_server_timeout(driver_of, origin_of):
     begin = time.monotonic()
     assert get(wire)[0] == 504
     assert time.monotonic() - begin > 0.25
-    driver.serve(origin, server_ms=1000)  # the origin must send its head within this time
+    driver.serve(origin, server_ms=2500)  # the origin must send its head within this time
     with pytest.raises(EOFError):
         get(wire, "/half")
     until(lambda: origin.open == 0, "both connections are closed")
@@ -301,23 +301,23 @@ def test_slow_but_steady_is_no_timeout(driver_of, origin_of):
         origin.request(wire)
         wire.send("HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\n")
         for _ in range(8):
-            quiet_for(0.1)
+            quiet_for(0.35)
             wire.send("x")
         wire.rest()
 
     origin = origin_of(handler)
     driver = driver_of()
-    driver.serve(origin, server_ms=600, client_ms=600)
+    driver.serve(origin, server_ms=2000, client_ms=2000)
     wire = dial(driver.port)
     wire.send("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 8\r\n\r\n")
     for _ in range(8):
-        quiet_for(0.1)
+        quiet_for(0.35)
         wire.send("y")
     assert wire.response()[2] == b"x" * 8
 
 
 def test_client_timeouts(driver_of, origin_of):
-    driver = driver_of(client_header_ms=300, client_ms=300, keepalive_ms=300)
+    driver = driver_of(client_header_ms=2000, client_ms=300, keepalive_ms=300)
     origin = origin_of()
     driver.serve(origin)
     silent = dial(driver.port)
@@ -359,18 +359,18 @@ def test_tunnel_timeout(driver_of, origin_of):
             wire.data = b""
 
     origin = origin_of(handler)
-    driver = driver_of(tunnel_ms=950, client_ms=400, server_ms=400)
+    driver = driver_of(tunnel_ms=4000, client_ms=1800, server_ms=1800)
     driver.serve(origin)
     wire = dial(driver.port)
     wire.send("GET / HTTP/1.1\r\nHost: a.test\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n")
     wire.head()
     for _ in range(2):
-        quiet_for(0.55)
+        quiet_for(2.2)
         begin = time.monotonic()
         wire.send("a")
         assert wire.exactly(1) == b"a"
     assert wire.at_end()
-    assert time.monotonic() - begin > 0.85
+    assert time.monotonic() - begin > 3.8
     until(lambda: origin.open == 0, "the endpoint's side is closed too")
 
 

@@ -21,7 +21,9 @@ request.open('POST', '/echo', false);
 request.send('x'.repeat(300000));
 document.write(performance.getEntriesByType('navigation')[0].nextHopProtocol + ':' + request.responseText.length);
 </script></body>"""
-NODES = pytest.mark.parametrize("index", range(3), ids=["owner", "non-owner-1", "non-owner-2"])
+NODES = pytest.mark.parametrize("index", [
+    pytest.param(0, id="owner", marks=pytest.mark.scale), pytest.param(1, id="non-owner-1"),
+    pytest.param(2, id="non-owner-2", marks=pytest.mark.scale)])
 
 pytestmark = pytest.mark.xdist_group("real-clients")
 
@@ -101,6 +103,7 @@ def test_curl(tier, ports):
 
 
 @NODES
+@pytest.mark.scale
 def test_git_pushes_and_clones(tier, ports, tmp_path):
     def git(*args):
         run("git", "-C", tmp_path, "-c", "user.name=test", "-c", "user.email=test@example.test",
@@ -122,6 +125,7 @@ def test_git_pushes_and_clones(tier, ports, tmp_path):
 
 @pytest.mark.timing
 @pytest.mark.parametrize("index,scheme,protocol", [(0, "https", "h2"), (1, "https", "h2"), (2, "http", "http/1.1")])
+@pytest.mark.scale
 def test_chromium(ports, scheme, protocol, tmp_path):
     page = run(*CHROMIUM, "--headless", *(["--no-sandbox"] if os.geteuid() == 0 else []), "--disable-gpu",
                "--no-first-run", "--disable-dev-shm-usage", "--disable-background-networking",

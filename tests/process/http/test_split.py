@@ -3,11 +3,12 @@ fault, in one piece, in two at every place, and byte by byte.
 
 The catalogue is support/streams.py. It goes through the parsers alone, cut at every byte
 (fuzz_stream, fuzz_reply), and over sockets through the data plane, where a segment is sent once the
-one before was read.
+one before was read. The small size takes a sample of the cuts.
 """
 
 import contextlib
 import os
+import random
 import re
 import socket
 import subprocess
@@ -19,6 +20,7 @@ from support.client import end_sending
 from support.cluster import BIN
 from support.proxy_driver import Wire, dial
 from support.segments import Queues, cut, one_by_one
+from support.size import SCALE, sized
 from support.streams import LIMITS, PROBE, REPLIES, REQUESTS, write_inputs
 from support.wait import SLOW
 
@@ -35,7 +37,7 @@ def places(raw):
         near = sorted(near)[:: max(1, len(near) // LONG_CUTS)]
         even = range(1, len(raw), max(1, len(raw) // LONG_CUTS))
         found = sorted(p for p in {*near, *even} if 0 < p < len(raw))
-    return found
+    return sized(random.Random(raw).sample(found, min(len(found), 6)), found)
 
 
 # ---- what came, in a form that does not depend on segments ----
@@ -278,7 +280,7 @@ def test_requests_in_segments(world, queues, show, part, options):
         for place in places(raw)[:: 3 if options else 1]:
             assert run(cut(raw, place)) == whole, (case.name, place, cut(raw, place))
             runs += 1
-        if len(raw) <= 2 * EVERY_BYTES:
+        if len(raw) <= 2 * EVERY_BYTES and (SCALE or not options):
             assert run(one_by_one(raw)) == whole, (case.name, "byte by byte")
             runs += 1
     show(f"{len(REQUESTS[part::4])} streams of clients in {runs} cuts")
@@ -359,8 +361,9 @@ def test_replies_in_segments(world, queues, show, part):
 def test_parsers_see_the_same_at_every_cut(tmp_path, program):
     """Every cut of every stream, and what is written on has one reading for a strict parser."""
     write_inputs(program, tmp_path)
+    every_cut = sized({}, {"SKEIN_EVERY_CUT": "1"})  # without it, long streams get a sample of the cuts
     result = subprocess.run(
         [os.path.join(BIN, "fuzz", program), tmp_path], capture_output=True, text=True,
-        timeout=120 * SLOW, check=False, env={**os.environ, "SKEIN_EVERY_CUT": "1"},
+        timeout=120 * SLOW, check=False, env={**os.environ, **every_cut},
     )
     assert result.returncode == 0, result.stderr[-2000:]

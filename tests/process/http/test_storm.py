@@ -16,7 +16,8 @@ from support import chaos, storm
 from support.api import documents, route, tcp_route
 from support.exposition import parse
 from support.ports import free_port
-from support.wait import until
+from support.size import sized
+from support.wait import SLOW, until
 
 pytestmark = pytest.mark.smoke
 
@@ -223,17 +224,20 @@ class Scene:
         self.clients = storm.Clients(self.foes, self.node, HOSTS, ports)
         self.memory = 0.0
 
-    def rage(self, seconds):
-        """Changes while the clients storm, who go on afterwards."""
+    def rage(self, seconds, counters=()):
+        """Changes while the clients storm, who go on afterwards. It lasts until each of the counters has risen."""
         node = self.node
         self.foes.run("client", self.clients.step, 20)
         end = time.monotonic() + seconds
-        while time.monotonic() < end:
+        missing = list(counters)
+        while time.monotonic() < end or missing:
+            assert time.monotonic() < end + 20 * SLOW, f"seed {self.seed}: {missing}: nothing of the kind happened"
             self.weather.change()
             self.foes.pause(0.02)
             if self.weather.changes % 20 == 0:
                 parse(node.api.call("GET", "/metrics", expect=200).text)
                 self.memory = max(self.memory, chaos.memory_mib(node))
+                missing = [name for name in missing if not node.api.metric(name)]
             assert node.is_running(), node.log_tail()
 
     def end(self):
@@ -246,14 +250,12 @@ def test_storm(make_cluster, show):
     scene = Scene(make_cluster)
     seed, node, weather, foes = scene.seed, scene.node, scene.weather, scene.foes
     try:
-        scene.rage(float(os.environ.get("SKEIN_STORM_SECONDS", "20")))
+        scene.rage(float(os.environ.get("SKEIN_STORM_SECONDS", sized(3, 20))), (
+            "skein_requests_total", "skein_tunnels_total", "skein_tcp_bytes_total", "skein_proxy_header_faults_total",
+            "skein_backend_queued_total", "skein_http2_connections_total"))
     finally:
         scene.end()
     until(lambda: at_rest(node), f"seed {seed}: everything is at rest", 20)
-    for name in ("skein_requests_total", "skein_tunnels_total", "skein_tcp_bytes_total",
-                 "skein_proxy_header_faults_total", "skein_backend_queued_total",
-                 "skein_http2_connections_total"):
-        assert node.api.metric(name) > 0, f"seed {seed}: {name}: nothing of the kind happened"
     gentle = storm.Endpoint(storm.Foes(seed), "gentle")
     gentle.gentle = True
     weather.calm(gentle.address)
@@ -278,7 +280,7 @@ def test_storm(make_cluster, show):
 def test_a_node_stops_in_the_storm(make_cluster):
     scene = Scene(make_cluster)
     try:
-        scene.rage(3)
+        scene.rage(sized(1, 3))
         scene.node.stop(10)  # within the time of draining, and with exit code 0
     finally:
         scene.end()

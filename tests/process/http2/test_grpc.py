@@ -14,6 +14,7 @@ from support import h2, h3
 from support.grpc_peers import HTTP_NAMES, TIMEOUT, Server, chat, check_all_kinds_of_call, open_channel
 from support.h2_site import Endpoint, HttpSite, data, headers, reset
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 
 GRPC_TYPE = ("content-type", "application/grpc")
@@ -39,7 +40,7 @@ def outcome(channel, method, message=b"", timeout=TIMEOUT):
     return call.code(), call.details()
 
 
-@pytest.fixture(params=["owner", "owner-tls", "front", "front-tls"])
+@pytest.fixture(params=sized(["owner-tls", "front"], ["owner", "owner-tls", "front", "front-tls"]))
 def link(request, site, own):
     """A channel and its server. With TLS, the endpoint uses TLS too."""
     tls = request.param.endswith("-tls")

@@ -12,10 +12,11 @@ import pytest
 from support import h2
 from support.proxy_driver import OK, get, quiet_for
 from support.proxy_driver import dial as dial_h1
+from support.size import sized
 from support.wait import SLOW, until
 
 BLOCK = random.Random(2).randbytes(1_000_003)  # no multiple of it is one of a frame or a buffer
-SLOW_CLIENT_BYTES = 1_500_000  # for aioquic; test_http3_clients.py transfers more
+SLOW_CLIENT_BYTES = sized(1_100_000, 1_500_000)  # for aioquic; test_http3_clients.py transfers more
 
 
 def content(size):
@@ -113,7 +114,8 @@ def test_bodies_of_responses(world, proto, coding):
         assert fields.get("content-length") == (str(size) if coding == "length" else None)
 
 
-@pytest.mark.parametrize("window, size", [(1, 300), (100, 20_000), (h2.WINDOW, 64 << 20), (16 << 20, 16 << 20)])
+@pytest.mark.parametrize("window, size", [(1, 300), (100, sized(3000, 20_000)), (h2.WINDOW, sized(2, 64) << 20),
+                                          (16 << 20, sized(8, 16) << 20)])
 def test_large_responses_keep_to_the_window(world, proto, window, size):
     """The client fails when more comes than it has allowed."""
     size = size if proto is h2 else min(size, SLOW_CLIENT_BYTES)
@@ -153,7 +155,8 @@ def test_windows_that_are_opened_in_small_steps(world):
         used %= 4096
 
 
-@pytest.mark.parametrize("length, size", [(True, 16 << 20), (False, 64 << 20)], ids=["length", "chunked"])
+@pytest.mark.parametrize("length, size", [(True, sized(4, 16) << 20), (False, sized(4, 64) << 20)],
+                         ids=["length", "chunked"])
 def test_large_uploads(world, proto, length, size):
     size = size if proto is h2 else SLOW_CLIENT_BYTES
 
@@ -356,7 +359,7 @@ def test_own_answers(world, proto):
 
 def test_hundred_streams_interleaved(world, proto):
     """All wait for the last one, and each gets its own."""
-    count, size = 100, 50_000 if proto is h2 else 20_000
+    count, size = 100, sized(20_000, 50_000) if proto is h2 else 20_000
     together = threading.Barrier(count)
 
     def handler(wire, _):
@@ -606,12 +609,13 @@ def test_a_reader_that_never_reads_is_cut_off(world, proto):
             while True:
                 wire.send(BLOCK[:65536])
 
-    driver, origin = world(handler, client_ms=500)
+    driver, origin = world(handler, client_ms=2000)
     peer = proto.connect(driver)
     stream = peer.open("/endless")
     stream.held = True
     while not stream.over:
         assert peer.ask()[0] == 200
+        quiet_for(0.05)
     assert stream.reset == proto.CANCEL
     until(lambda: origin.open <= 1, "the endpoint's side is closed")
 

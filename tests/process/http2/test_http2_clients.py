@@ -101,6 +101,7 @@ PAGE = b"""<script>(async () => {
 
 @pytest.mark.timing
 @pytest.mark.parametrize("rounds, width, pause_ms", [(30, 50, 0)] + [(45, 20, 1000)] * ("SKEIN_LONG" in os.environ))
+@pytest.mark.scale
 def test_chromium_cancels_fetches_while_a_post_waits(edge, tmp_path, rounds, width, pause_ms):
     page = PAGE % (rounds, width, pause_ms)
     edge.handlers["/page"] = lambda wire, _: wire.send(

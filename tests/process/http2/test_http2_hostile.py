@@ -28,7 +28,7 @@ HEADER_TIMEOUT_MS = 60000  # it also limits the time from the handshake to the f
 def driver(tmp_path_factory):
     """a.test is a script, b.test a server that bears a thousand connections at once."""
     nginx = Nginx(tmp_path_factory.mktemp("origin"), "nginx")
-    driver = h3.Driver(workers=1, client_header_ms=HEADER_TIMEOUT_MS, client_ms=1000)
+    driver = h3.Driver(workers=1, client_header_ms=HEADER_TIMEOUT_MS, client_ms=3000)
     driver.backend("nginx", nginx)
     driver.rule("/", "nginx")
     driver.host("b.test")

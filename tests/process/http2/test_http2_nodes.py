@@ -15,6 +15,7 @@ from support.api import backend, documents, route
 from support.cluster import Cluster
 from support.pki import Pki
 from support.proxy_driver import Driver, Script
+from support.size import sized
 from support.wait import SLOW, until
 
 
@@ -261,7 +262,7 @@ class Clients:
 
     def _run(self, turn):
         peer = None
-        while not self.over.is_set():
+        while not self.over.wait(sized(0.02, 0)):
             if peer is None:
                 peer, turn = self._connect(turn), turn + 1
             if not self._round(peer):

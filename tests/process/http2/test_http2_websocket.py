@@ -179,6 +179,7 @@ def test_the_highest_header_count(entry, peer, count, status):
 
 
 @pytest.mark.timing
+@pytest.mark.scale
 def test_chromium(tier, entry, tmp_path):
     with subprocess.Popen(
             [*CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-dev-shm-usage",

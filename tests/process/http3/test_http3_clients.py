@@ -16,6 +16,7 @@ from support import h3, quic, x509
 from support.api import apply, backend, route
 from support.browser import Browser
 from support.proxy_driver import Script
+from support.size import sized
 from support.wait import SLOW, until
 
 pytestmark = pytest.mark.xdist_group("http3-clients")
@@ -62,13 +63,14 @@ def download(node, folder, size, *options):
 
 @pytest.mark.parametrize("loss", [0, 0.05])
 def test_gtlsclient(nodes, node, tmp_path, loss):
-    options, size = ["-t", loss, "-r", loss], 1_000_000 if loss else len(BODY)
+    options, size = ["-t", loss, "-r", loss], sized(200_000, 1_000_000) if loss else sized(2_000_000, len(BODY))
     download(node, tmp_path, size, *options)
     (tmp_path / "upload").write_bytes(BODY[:size])
     nodes.uploads.clear()
     quic.gtlsclient(node.https_port, f"{URL}/", options=[*options, "-q", "-m", "POST", "-d", tmp_path / "upload"])
     assert list(map(digest, nodes.uploads)) == [digest(BODY[:size])]
-    assert quic.gtlsclient(node.https_port, f"{URL}/100", options=[*options, "-n", 300])[0] == [200] * 300
+    count = sized(130, 300)  # more than may be open at once
+    assert quic.gtlsclient(node.https_port, f"{URL}/100", options=[*options, "-n", count])[0] == [200] * count
 
 
 @pytest.mark.parametrize("cipher", ["AES-128-GCM", "AES-256-GCM", "CHACHA20-POLY1305"])
@@ -192,6 +194,7 @@ def protocols(browser):
 
 @pytest.mark.timing
 @pytest.mark.parametrize("entry, loss", [(0, 0), (1, 0.05)], ids=["owner", "non-owner-with-loss"])
+@pytest.mark.scale
 def test_chromium(nodes, tmp_path, entry, loss):
     with quic.Forwarder(nodes[entry].https_port, loss=loss) as nat:
         with chromium(nodes, tmp_path, nat.port, f"--origin-to-force-quic-on=a.test:{nat.port}") as browser:
@@ -200,6 +203,7 @@ def test_chromium(nodes, tmp_path, entry, loss):
 
 
 @pytest.mark.timing
+@pytest.mark.scale
 def test_chromium_switches_by_alt_svc(nodes, tmp_path):
     """Chromium accepts a private CA over QUIC only for hosts that are forced on some port."""
     with chromium(nodes, tmp_path, nodes[0].https_port, "--origin-to-force-quic-on=a.test:1") as browser:

@@ -48,7 +48,9 @@ def test_downloads_of_gtlsclient_survive(make_slow, tmp_path, event):
     until(lambda: site.requested >= set(clients), "the downloads have begun", 30)
     old = getattr(site, event)()
     assert all(client.poll() is None for client in clients.values())
-    site.link.configure(round_trip_ms=100, rate_bits=2_000_000, loss=0.01)
+    # The queue must hold the backlog of the slow phase. A shorter one drops whole flights, and a stopping non-owner
+    # takes the three seconds of silence that can follow for the end of the transfer.
+    site.link.configure(round_trip_ms=100, rate_bits=2_000_000, loss=0.01, queue_bytes=400_000)
     for name, client in clients.items():
         assert client.wait(15 * SLOW) == 0 and (tmp_path / name).read_bytes() == content(4 * SIZE)
     assert all(process.exits(30) for process in old) and site.connections_cut() == [0, 0]
@@ -92,7 +94,7 @@ def serving(size, **settings):
 @pytest.mark.parametrize("limit", ["stream", "connection"])
 def test_a_client_has_time_to_read_its_window(limit):
     """A window of 1.8 MB is worth four timeouts."""
-    window, timeout_s = 1_800_000, 0.25 * max(SLOW, 2)
+    window, timeout_s = 1_800_000, 0.35 * max(SLOW, 2)
     options = {"window": window} if limit == "stream" else {"window": 1 << 30, "max_data": window}
     with serving(3 * window, client_ms=int(timeout_s * 1000)) as driver, h3.connect(driver, **options) as peer:
         state = peer.link.quic

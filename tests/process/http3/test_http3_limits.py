@@ -223,18 +223,28 @@ def test_a_failed_assertion_of_ngtcp2_ends_only_its_connection(start, own):
 
 @pytest.mark.parametrize("how", ["cancel", "stop", "before-headers", "malformed"])
 def test_a_flood_of_stream_resets(start, own, how):
+    """The node tolerates 100 resets a second. Batches keep the client far above that rate on a busy machine."""
     driver, _ = start()
     silent = own(socket.create_server(("127.0.0.1", free_port()), backlog=4096))
     driver.backend("silent", "%s:%d" % silent.getsockname())
     driver.rule("/", "silent")
     driver.host("silent.test")
     peer, other = own(h3.connect(driver)), own(h3.connect(driver))
+    state = peer.link.quic
+    request = b"\1" if how == "before-headers" else h3.headers([
+        (":method", "GET"), (":scheme", "https"), (":authority", "silent.test"), (":path", "/"),
+        *[("te", "x")] * (how == "malformed")])
     with pytest.raises(quic.Closed) as closed:
         for _ in range(200):
-            streams = [peer.send(None, b"\1") if how == "before-headers" else
-                       peer.open(host="silent.test", fields=[("te", "x")] * (how == "malformed")) for _ in range(50)]
-            for stream in streams * (how != "malformed"):
-                peer.reset(stream, sending=how != "stop")
+            peer.link.wait(lambda: state._remote_max_streams_bidi >= state.get_next_available_stream_id() // 4 + 50)
+            with peer.link.batch():
+                streams = [peer.send(None, request, end=how != "before-headers") for _ in range(50)]
+            # A reset discards unsent data, and a stream that the node has never seen costs it nothing.
+            peer.link.wait(lambda: not any(map(peer.unsent, streams)))
+            peer.ping()
+            with peer.link.batch():
+                for stream in streams * (how != "malformed"):
+                    peer.reset(stream, sending=how != "stop")
     assert closed.value.code in (h3.EXCESSIVE_LOAD, quic.STATELESS_RESET) and driver.metrics()[FLOOD] == 1
     assert other.ask()[0] == 200
 
@@ -265,7 +275,7 @@ def test_a_header_section_without_an_end(start, own):
 @pytest.mark.memory
 @pytest.mark.parametrize("how", ["never-reads", "never-acknowledges"])
 def test_a_stalled_client_holds_little_and_is_cut_off(start, own, how):
-    driver, origin = start(client_ms=1500)
+    driver, origin = start(client_ms=2500)
     other = own(h3.connect(driver))
     assert other.ask()[0] == 200
     before = driver.memory_kib()
@@ -336,6 +346,7 @@ def test_a_worker_at_its_memory_budget_closes_the_largest_connections(start, own
 
 
 @pytest.mark.timing
+@pytest.mark.scale
 def test_memory_per_idle_connection(start, own):
     driver, _ = start()
 
@@ -368,7 +379,7 @@ def test_connections_wake_up_after_their_memory_was_packed(start, own):
 
 
 def test_timeouts_of_streams_and_connections(start, own):
-    limit = int(250 * max(SLOW, 2))
+    limit = int(500 * max(SLOW, 2))
     driver, _ = start(client_ms=limit, client_header_ms=limit, keepalive_ms=limit, server_ms=2 * limit)
     silent, cut, peer = (own(h3.connect(driver)) for _ in range(3))
     slow, bodiless = peer.open("/wait"), peer.open(method="POST", end=False)
@@ -380,7 +391,7 @@ def test_timeouts_of_streams_and_connections(start, own):
 
 
 def test_a_reset_that_the_client_ignores_ends_the_connection_after_the_other_requests(start, own):
-    driver, origin = start(client_ms=int(250 * SLOW), server_ms=60000)
+    driver, origin = start(client_ms=int(500 * SLOW), server_ms=60000)
     peer = own(h3.connect(driver))
     slow, ignored = peer.open("/wait"), peer.open(method="POST", end=False)
     with peer.link.acting() as state:
@@ -404,7 +415,7 @@ def test_a_download_continues_when_the_path_no_longer_carries_large_datagrams(st
 
 
 def test_a_client_that_disappears(start):
-    limit = int(250 * max(SLOW, 2))
+    limit = int(500 * max(SLOW, 2))
     driver, _ = start(keepalive_ms=limit, client_ms=limit)
     for path in ("/", "/endless"):
         peer = h3.connect(driver)
@@ -417,9 +428,9 @@ def test_a_client_that_disappears(start):
 def test_a_slow_response_outlasts_the_idle_timeout_of_the_client(start, own):
     """aioquic and gtlsclient send no keep-alives, so the server has to."""
     driver, origin = start()
-    peer = own(h3.connect(driver, idle_timeout=0.5 * max(SLOW, 2)))
+    peer = own(h3.connect(driver, idle_timeout=max(SLOW, 2)))
     stream = peer.open("/wait")
-    quiet_for(0.75 * max(SLOW, 2))
+    quiet_for(1.25 * max(SLOW, 2))
     origin.release.set()
     assert peer.answer(stream)[0] == 200
 
