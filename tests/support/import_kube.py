@@ -55,7 +55,7 @@ def run(objects, code=0):
 
 
 def specs(result, kind):
-    return [item["spec"] for item in yaml.safe_load_all(result.stdout) if item["kind"] == kind]
+    return [item["spec"] for item in yaml.load_all(result.stdout, yaml.CSafeLoader) if item["kind"] == kind]
 
 
 class IngressSite(Site):

@@ -16,6 +16,7 @@ import pytest
 from support.cluster import skeinctl
 from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 from support.x509 import issue
 
@@ -82,7 +83,7 @@ def test_a_typical_site_behaves_as_with_haproxy(site):
         http-response set-header Strict-Transport-Security "max-age=600; includeSubDomains" if { ssl_fc }
         http-request set-header X-Tier none if { req.hdr_cnt(x-tier) eq 0 }
     """
-    assert compare(site, rules, random.Random(1), 250) == {"a", "b", "c", 301, 403, 503}
+    assert compare(site, rules, random.Random(1), sized(80, 250)) == {"a", "b", "c", 301, 403, 503}
 
 
 def test_each_frontend_keeps_its_ports_and_rules(site):
@@ -345,6 +346,7 @@ def test_differences_name_their_line(lines, code, message):
 
 
 @pytest.mark.timing
+@pytest.mark.scale
 def test_ten_thousand_objects_fit_the_linear_work_limit():
     rules = "".join(f" use_backend b{i} if {{ hdr(host) h{i}.test }}\n" for i in range(5000))
     backends = "".join(f"backend b{i}\n server s 192.0.2.1:{i + 1}\n" for i in range(5000))

@@ -8,6 +8,7 @@ import pytest
 from support import x509
 from support.import_haproxy import BACKENDS, HEAD, check, frontends, request
 from support.import_site import NAMED, ImportSite, bound
+from support.size import sized
 
 SIX_HEADERS = """http-request set-header X-1 1 if { path_beg /api }
  http-request add-header X-2 1 if { src 127.0.0.2 } !{ method POST }
@@ -97,7 +98,8 @@ def many_hosts(site, tests, count, binds=" bind :80\n bind :443 ssl crt site.pem
 
 @pytest.mark.parametrize("tests", [*([test] for test in HOST_TESTS), []], ids=str)
 def test_routes_grow_linearly_with_the_hosts(site, tests):
-    assert len(specs(site, many_hosts(site, tests, 120))) <= 6 * 120
+    count = sized(30, 120)
+    assert len(specs(site, many_hosts(site, tests, count))) <= 6 * count
 
 
 def test_a_file_with_too_many_cases_needs_no_name(site):
@@ -111,9 +113,12 @@ def test_a_file_with_too_many_cases_needs_no_name(site):
 
 
 def test_many_hosts_behave_as_in_haproxy(site):
-    text = many_hosts(site, HOST_TESTS, 300, " bind @0\n bind @1 ssl crt site.pem\n")
-    hosts = {"s0.test": "a", "s295.test": "b", "s296.other": "a", "x.s297.test": "b", "www.s298.test": "a",
-             "s299.test": "b", "s1.s0.test": "b", "s297.test": 503, "xs298.test": 503}
+    count = sized(30, 300)
+    exact, prefix, suffix, domain, sni = (f"s{i}" for i in range(count - 5, count))
+    text = many_hosts(site, HOST_TESTS, count, " bind @0\n bind @1 ssl crt site.pem\n")
+    hosts = {"s0.test": "a", f"{exact}.test": "b", f"{prefix}.other": "a", f"x.{suffix}.test": "b",
+             f"www.{domain}.test": "a", f"{sni}.test": "b", "s1.s0.test": "b", f"{suffix}.test": 503,
+             f"x{domain}.test": 503}
     with site.both(text, 2) as outcome:
         for host, expected in hosts.items():
             def secure(text):
@@ -125,7 +130,9 @@ def test_many_hosts_behave_as_in_haproxy(site):
             assert outcome(0, **request(f"/.well-known/acme-challenge/x|Host: {host}")) == "c"
 
 
+@pytest.mark.scale
 def test_many_certificates_with_rules_on_the_server_name(site):
+    """Only a file this large makes the import fall back to 421."""
     issuer = x509.issue("ca")
     (site.folder / "certs").mkdir()
     for i in range(60):

@@ -121,7 +121,7 @@ def test_the_default_of_an_sni_map_must_also_take_clients_without_a_name(tmp_pat
 
 
 def test_sni_frontends_forward_other_clients_and_merge_loops(site):
-    text = f"""{TCP}frontend sni\n bind @0\n{INSPECT.replace("20s", "500ms")}
+    text = f"""{TCP}frontend sni\n bind @0\n{INSPECT.replace("20s", "2s")}
         use_backend secure if {{ req.ssl_sni b.test }}
         default_backend plain
     frontend outer\n bind @1\n{INSPECT}

@@ -21,9 +21,11 @@ from support.haproxy_grammar import BACKEND_COUNT, ROLES, Configuration
 from support.import_site import NAMED, ImportSite
 from support.ports import free_port
 from support.proxy_driver import Script
+from support.size import sized
 from support.wait import Timeout, until
 
-FIRST, _, LAST = os.environ.get("SKEIN_SEED", "0-299" if os.environ.get("SKEIN_LONG") else "0-19").partition("-")
+DEFAULT_SEEDS = "0-299" if os.environ.get("SKEIN_LONG") else sized("0-3", "0-19")
+FIRST, _, LAST = os.environ.get("SKEIN_SEED", DEFAULT_SEEDS).partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 TURNS = 14  # enough for either worker of the node to go once through the servers of a backend
 HOP_HEADERS = ("connection", "keep-alive", "skein-hops")
@@ -267,6 +269,7 @@ def test_an_import_behaves_as_haproxy_does_or_says_so(comparison, show):
             failures.append(f"SKEIN_SEED={seed}: {error}\n{config.text()}")
     show(f"{dict(results)}, {len(failures)} failed; responses: {dict(comparison.outcomes)}")
     assert not failures, "\n".join(failures[:5])
+    assert results["exit 0"] or "SKEIN_SEED" in os.environ, results
     if len(SEEDS) >= 20:
         assert results["exit 0"] >= len(SEEDS) * 0.4 and results["exit 1"] and results["invalid"], results
         assert comparison.outcomes.keys() >= {*ROLES, "closed", 200, 503}, comparison.outcomes

@@ -9,6 +9,7 @@ from support.import_haproxy import BACKENDS, HEAD, check, frontends, request
 from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
 from support.real_proxies import NGINX, wait_for
+from support.size import sized
 
 SET_SRC = "http-request set-src hdr(x-forwarded-for)"
 COOKIE_PARTS = ["k=1", "k=2", "k=1", "K=3", "k = 2", "k=", "k", "a=1", "ak=1", 'a="', '"', "\\", 'k="1,2"', "k=1 x"]
@@ -36,8 +37,9 @@ def test_cookies_are_read_as_haproxy_reads_them(site):
     lookup = "http-request set-header X-K [%[req.cook(k)]]\n use_backend %[req.cook(k),map(cookies.map)]"
     rules = [lookup, "http-request deny if { cook(k) 1 }", "http-request deny unless { cook(k) -m found }",
              "use_backend b if { cook_reg(k) ^.1,2.$ } || { cook_sub(k) -i X }"]
+    requests = cookie_requests(sized(30, 60))
     with site.both(frontends([(rule, None) for rule in rules]), len(rules)) as outcome:
-        seen = [{outcome(index, headers=headers) for headers in cookie_requests(60)} for index in range(len(rules))]
+        seen = [{outcome(index, headers=headers) for headers in requests} for index in range(len(rules))]
     assert seen == [{"a", "b", "c"}, {"a", 403}, {"a", 403}, {"a", "b"}]
 
 

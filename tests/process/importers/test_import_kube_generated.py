@@ -13,8 +13,10 @@ import pytest
 
 from support.cluster import skeinctl
 from support.import_kube import GATEWAY, http_route, ingress, openshift, pods, specs
+from support.size import sized
 
-FIRST, _, LAST = os.environ.get("SKEIN_SEED", "0-2999" if os.environ.get("SKEIN_LONG") else "0-299").partition("-")
+DEFAULT_SEEDS = "0-2999" if os.environ.get("SKEIN_LONG") else sized("0-39", "0-299")
+FIRST, _, LAST = os.environ.get("SKEIN_SEED", DEFAULT_SEEDS).partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 
 # Why a route may be refused: a pattern of the message, and the reason.

@@ -241,6 +241,7 @@ def test_other_routing_kinds_are_errors():
 
 
 @pytest.mark.timing
+@pytest.mark.scale
 def test_ten_thousand_objects():
     result = run(json.dumps([ingress(f"{'n' * 70}{i}", "a.test", f"/{i}") for i in range(10000)]))
     assert result.stdout.count("kind: Route\n") == 10000

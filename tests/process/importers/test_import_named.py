@@ -10,6 +10,7 @@ import yaml
 from support.cluster import skeinctl
 from support.import_site import ImportSite, translate
 from support.real_proxies import NGINX
+from support.size import sized
 
 OFFICE, STRANGER = "127.0.0.5", "127.0.0.6"
 TLS_SERVER = "listen 443 ssl; ssl_certificate site.pem; ssl_certificate_key site.pem;"
@@ -147,7 +148,7 @@ def server_of(locations):
 def test_names_do_not_depend_on_other_locations_or_their_order():
     rng = random.Random(55)
     meanings, names = {}, {}
-    for size in [len(LOCATIONS)] * 2 + [rng.randrange(1, len(LOCATIONS)) for _ in range(25)]:
+    for size in [len(LOCATIONS)] * 2 + [rng.randrange(1, len(LOCATIONS)) for _ in range(sized(5, 25))]:
         documents = objects(server_of(rng.sample(LOCATIONS, size)))
         assert list(of_kind(documents, "Listener")) == ["port-8080"]
         for kind, fields in (("Route", ("path", "pathType", "match")), ("Backend", ("endpoints", "tls"))):

@@ -479,6 +479,7 @@ def test_the_number_of_cases_is_limited():
 
 
 @pytest.mark.timing
+@pytest.mark.scale
 def test_a_thousand_locations_and_redirects_fit():
     entries = "".join(f"/old/{i} /new/{i};\n" for i in range(1000))
     locations = "".join(f"location /app{i}/ {{ proxy_pass http://app{i}; }}\n" for i in range(1000))

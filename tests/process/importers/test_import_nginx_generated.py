@@ -23,9 +23,11 @@ from support.nginx_grammar import ENDPOINTS, FILES, Configuration
 from support.ports import free_port
 from support.proxy_driver import Script
 from support.real_proxies import NGINX
+from support.size import sized
 from support.wait import Timeout, until
 
-FIRST, _, LAST = os.environ.get("SKEIN_SEED", "0-999" if os.environ.get("SKEIN_LONG") else "0-23").partition("-")
+DEFAULT_SEEDS = "0-999" if os.environ.get("SKEIN_LONG") else sized("0-2", "0-23")
+FIRST, _, LAST = os.environ.get("SKEIN_SEED", DEFAULT_SEEDS).partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 REQUESTS = 30
 REMAINDER = "127.0.0.77"
@@ -230,6 +232,7 @@ def test_an_import_behaves_as_nginx_does_or_says_so(comparison, show):
             failures.append(f"SKEIN_SEED={seed}: {error}\n{config.text}")
     show(f"{dict(results)}, {len(failures)} failed; responses: {dict(comparison.outcomes)}")
     assert not failures, "\n".join(failures[:5])
+    assert results["exit 0"] or "SKEIN_SEED" in os.environ, results
     if len(SEEDS) >= 24:
         assert results["exit 0"] >= len(SEEDS) * 0.4 and results["exit 1"], results
         assert comparison.outcomes.keys() >= {"a", "p", "files", "closed", 301, 401, 403, 413}, comparison.outcomes

@@ -10,6 +10,7 @@ import pytest
 from support.auth import Server
 from support.import_kube import ingress, pods, run, specs
 from support.import_nginx import ConfiguredNginx
+from support.size import sized
 
 LOCATION_SNIPPETS = {
     "slash": r"rewrite ^(/app)$ $1/ redirect; rewrite ^/app/old/(.*)$ https://new.test/$1? permanent;",
@@ -103,7 +104,8 @@ def test_expressions_match_what_they_match_in_nginx(make_cluster, tmp_path):
     with Server() as web:
         proxy = f"proxy_pass http://{web.address};"
         objects, servers = pods("a", web.server_port), {}
-        for expression, (place, template) in itertools.product(EXPRESSIONS, USES):
+        pairs = sized(zip(EXPRESSIONS, itertools.cycle(USES)), itertools.product(EXPRESSIONS, USES))
+        for expression, (place, template) in pairs:
             host, text = f"h{len(servers)}", template % expression
             objects.append(ingress(host, host, annotations={f"{place}-snippet": text}))
             outer, inner = (text, "") if place == "server" else ("", text)

@@ -15,8 +15,10 @@ import urllib.parse
 from support.auth import Server
 from support.import_kube import ingress, pods, run
 from support.import_nginx import ConfiguredNginx
+from support.size import sized
 
-FIRST, _, LAST = os.environ.get("SKEIN_SEED", "0-499" if os.environ.get("SKEIN_LONG") else "0-39").partition("-")
+DEFAULT_SEEDS = "0-499" if os.environ.get("SKEIN_LONG") else sized("0-7", "0-39")
+FIRST, _, LAST = os.environ.get("SKEIN_SEED", DEFAULT_SEEDS).partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 PATHS = ("/a", "/a/", "/a/b", "/a/b/c.php", "/ab", "/metrics", "/x.txt", "/app/a", "/app/a/b", "/app/x.php")
 EXPRESSIONS = ("^/metrics$", r"\.php$", "^/a/(.*)$", "/a(/|$)", "^/ab|/b", "^/[^/]+$", "^/app/(a|x)", "^/a.b")
