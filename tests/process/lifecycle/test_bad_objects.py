@@ -84,6 +84,7 @@ def test_a_crash_in_a_health_check_blocks_its_backend(make_cluster, make_origin,
     assert status_of(cluster[0].http_port, "good.test") == 200
 
 
+@pytest.mark.scale
 def test_a_route_is_not_blamed_for_a_pattern_of_settings(make_cluster, origin, tmp_path):
     cluster, pem = make_cluster(1), Path(Pki(tmp_path).leaf("ca.test").cert).read_text()
     auth = {"policy": "Required", "ca": pem, "subjectPattern": "FATAL-abort"}

@@ -153,6 +153,7 @@ def test_a_block_ends_after_five_minutes(node):
 
 
 @pytest.mark.timing
+@pytest.mark.scale
 def test_a_block_ends_on_a_running_node(node):
     crash(node, fatal_request(node), 3)
     node.end()

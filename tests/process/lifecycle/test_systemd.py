@@ -144,7 +144,8 @@ def test_socket_unit_with_only_a_port(systemd, start):
     assert {name.lower(): value for name, value in web.requests[-1][2].items()}["x-forwarded-for"] == "127.0.0.1"
 
 
-@pytest.mark.parametrize("has_socket_unit", sized([True], [False, True]))
+@pytest.mark.parametrize("has_socket_unit", [False, True])
+@pytest.mark.scale
 def test_http3_and_udp_routes_survive_upgrades_and_restarts(systemd, start, has_socket_unit):
     """The unit's restrictions must allow the UDP sockets, and the Unix socket between an old and a new process."""
     quic.require()

@@ -12,6 +12,7 @@ from support.cluster import Cluster
 from support.non_owner import start_sharded
 from support.pki import Pki
 from support.proxy_driver import Script, Wire, dial
+from support.size import sized
 from support.wait import until
 
 EDGE = {"termination": "Edge", "insecure": "Allow"}
@@ -47,7 +48,8 @@ def condition(source, name, value=None, **options):
 def check(nodes, host, target, expected, *headers, method="GET"):
     """expected is a body or a status. Both nodes give it over HTTP/1.1 and HTTP/2, and explain agrees."""
     for node in nodes:
-        for scheme, port, version in (("http", node.http_port, "1.1"), ("https", node.https_port, "2")):
+        ways = [("http", node.http_port, "1.1"), ("https", node.https_port, "2")]
+        for scheme, port, version in sized(ways[:1], ways) if node is nodes[0] else ways:
             url = f"{scheme}://{host}{target}"
             output = subprocess.check_output(
                 ["curl", "-sSkg", "--noproxy", "*", "--connect-to", f"::127.0.0.1:{port}", "-X", method, url,

@@ -18,8 +18,8 @@ DOCUMENTS = ("README.md", "deploy/README.md", *sorted(
     page for part in ("start", "recipes", "guides", "reference") for page in glob.glob(f"docs/{part}/*.md", root_dir=TOP)))
 WITH_EXAMPLES = {f"docs/guides/{page}.md" for page in (
     "routing", "hosts", "backends", "rate-limits", "rewrites", "headers", "errors", "cors", "compression")}
-COSTLY = {f"docs/recipes/{page}.md" for page in (  # they generate a client or RSA keys
-    "api-client", "client-certificates", "https-endpoint", "own-certificate", "tls-passthrough")}
+# The features of the other recipes have their own tests, so those recipes run only at full size.
+DEFAULT_RECIPES = {f"docs/recipes/{page}.md" for page in ("backup", "basic-auth", "paths", "teams", "undo")}
 _PEM = r"-----BEGIN (CERTIFICATE|PRIVATE KEY)-----"
 
 
@@ -72,7 +72,7 @@ def _pages_with_commands():
         text = Path(TOP, name).read_text()
         if "<!-- run" in text:
             marks = [pytest.mark.long] if "<!-- page: long" in text else []
-            marks += [pytest.mark.scale] if name in COSTLY else []
+            marks += [pytest.mark.scale] if "/recipes/" in name and name not in DEFAULT_RECIPES else []
             marks += [pytest.mark.skipif(not shutil.which(program), reason=f"{program} is not in PATH")
                       for program in re.findall(r"<!-- page:.*needs (\S+) -->", text)]
             yield pytest.param(name, marks=marks)

@@ -77,12 +77,12 @@ def test_every_pair_and_a_chain_of_tickets_used_once(nodes, show):
         assert reused, f"link {i}"
 
 
+@pytest.mark.scale
 def test_under_rotation(nodes, show):
     nodes[0].api.put("settings", "default", {"tls": {"tickets": {"rotation": "5s", "life": "5s"}}})
-    seen, failed, total, end = set(), 0, 0, time.monotonic() + (120 if LONG else sized(0, 12))
+    seen, failed, total, end = set(), 0, 0, time.monotonic() + (120 if LONG else 12)
     while time.monotonic() < end or len(seen) < 2:
         assert time.monotonic() < end + 30 * SLOW, "the key does not change"
-        time.sleep(sized(1, 0))
         seen.update(seals(nodes[0]))
         bad, count = every_pair(nodes)
         failed, total = failed + bad, total + count

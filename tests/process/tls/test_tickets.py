@@ -91,7 +91,6 @@ def test_life_is_bounded(shared):
 
 
 @pytest.mark.timing
-@pytest.mark.scale
 def test_rotation_by_time_a_stopped_node_and_a_restart_of_all(cluster):
     nodes = list(cluster.nodes)
     nodes[0].api.put("settings", "default", SHORT)

@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.api import backend, documents, route, tcp_route
 from support.pki import Pki, server_context
 from support.ports import free_port
+from support.size import sized
 from support.wait import SLOW
 
 HANDSHAKE = 22
@@ -70,7 +71,7 @@ def test_renegotiation_requests_of_an_endpoint_that_does_not_read(make_cluster, 
         node.api.list("tcproutes")  # a read makes the node activate what it has received
         address = (node.tcp_host, port) if kind == "tcp" else ("127.0.0.1", node.http_port)
         # The first record fills the socket to a different level each time.
-        for first in range(1, 2000, 500):
+        for first in range(1, 2000, sized(1000, 500)):
             with socket.create_connection(address, 10 * SLOW) as client:
                 client.sendall(b"GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n")
                 with listener.accept()[0] as server:

@@ -209,7 +209,7 @@ def test_a_non_owner_relays_and_survives_its_owners(make_cluster, stack, server)
     assert b"denied" not in dict(server.received)
 
 
-@pytest.mark.parametrize("relay_port", ["fixed", "automatic"])
+@pytest.mark.parametrize("relay_port", sized(["automatic"], ["fixed", "automatic"]))
 def test_upgrades_of_an_owner_and_a_non_owner_lose_no_query(make_cluster, stack, relay_port):
     owner, front = cluster = make_cluster(2)
     if relay_port == "automatic":
@@ -342,7 +342,7 @@ def test_version_0_2_takes_over_from_a_process_with_udp_sockets(make_cluster, st
     assert serves_all_sockets(node, port)
 
 
-@pytest.mark.parametrize("entry", ["owner", "non-owner"])
+@pytest.mark.parametrize("entry", sized(["non-owner"], ["owner", "non-owner"]))
 def test_flows_keep_their_source_port_through_upgrades(make_cluster, stack, server, entry):
     owner, front = start_sharded(make_cluster(2, workers=3))
     port = add_route(front, "echo", server.address)
@@ -378,7 +378,7 @@ def test_flows_keep_their_source_port_through_upgrades(make_cluster, stack, serv
     assert owner.api.metric("skein_udp_flows") == len(clients)
 
 
-@pytest.mark.parametrize("entry", ["owner", "non-owner"])
+@pytest.mark.parametrize("entry", sized(["non-owner"], ["owner", "non-owner"]))
 def test_a_burst_of_the_endpoint_arrives_whole(make_cluster, stack, server, entry):
     owner, front = start_sharded(make_cluster(2))
     port = add_route(front, "echo", server.address)
@@ -395,7 +395,7 @@ def test_a_burst_of_the_endpoint_arrives_whole(make_cluster, stack, server, entr
     assert received == burst
 
 
-@pytest.mark.parametrize("entry", ["owner", "non-owner"])
+@pytest.mark.parametrize("entry", sized(["non-owner"], ["owner", "non-owner"]))
 def test_other_workers_read_for_a_hung_one(make_cluster, stack, server, entry):
     cluster = owner, front = start_sharded(make_cluster(2, workers=3))
     port = add_route(front, "echo", server.address)

@@ -113,7 +113,7 @@ def logged(nodes, host, path):
 
 
 def statuses(nodes, host, *args, **options):
-    return {status for status, _, _ in curl(nodes, host, *args, **options)}
+    return {status for status, _, _ in curl(sized(nodes[-1:], nodes), host, *args, **options)}
 
 
 def begin(node, host, path, *lines, source="127.0.0.1"):
@@ -159,7 +159,7 @@ def test_the_core_rule_set_blocks_attacks_and_names_its_rules(nodes):
     assert "wafRules" not in logged(nodes, "crs.test", "/?id=1")
     metrics = nodes[0].api.metrics()
     for name in ("passed", "blocked", "detected"):
-        assert metrics[f'skein_waf_requests_total{{result="{name}"}}'] >= 4
+        assert metrics[f'skein_waf_requests_total{{result="{name}"}}'] >= sized(2, 4)
 
 
 def test_the_core_rule_set_accepts_http3(nodes):
@@ -245,7 +245,7 @@ def test_bodies_beyond_the_limit(nodes):
         assert statuses(nodes, "reject", *options, body=body[:101]) == {413}
         assert statuses(nodes, "limited", *options, body=body[:51]) == {413}
         for host, size in (("partial", 100), ("watch", 100), ("none", 0)):
-            for _, _, text in curl(nodes, host, *options, path="/big", body=body):
+            for _, _, text in curl(sized(nodes[-1:], nodes), host, *options, path="/big", body=body):
                 check = nodes.mock.next("/big")
                 assert json.loads(text)["body"] == digest(body) and check["body"] == body[:size] and check["truncated"]
     with begin(nodes[1], "reject", "/early", "Content-Length: 101", "Expect: 100-continue") as sock:
