@@ -5,11 +5,7 @@
 
 #include "node/base/hash.h"
 #include "proto/codec/manifest.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-
-#include <cmocka.h>
+#include "tests/support/unit.h"
 
 #define OBJECT(kind, namespace_, name, rest)                                                       \
     "{kind: " kind ", metadata: {namespace: '" namespace_ "', name: " name "}, " rest "}"
