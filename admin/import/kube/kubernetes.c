@@ -192,14 +192,29 @@ static bool report_unknown_kind(struct source *source)
     return true;
 }
 
+static void read_settings(struct source *source)
+{
+    struct faults faults;
+    faults_init(&faults);
+    import_validate(source->object, &faults);
+    if (faults.count > 0) {
+        kube_report(source, KUBE_ERROR, NULL, "%s: %s", faults.items[0].path, faults.items[0].text);
+    } else {
+        kube_model_set_timeouts(source->kube, value_at(source->object, "spec.timeouts"));
+        kube_report(source, KUBE_NOTE, NULL,
+                    "the routes inherit these timeouts; the output has no Settings, so apply them "
+                    "separately");
+    }
+    faults_deinit(&faults);
+}
+
 static bool index_object(struct source *source)
 {
     struct kube *kube = source->kube;
     const struct known_kind *known = find_kind(source);
     /* An import has no cluster to ask, so its input may have the Settings of Skein. */
     if (text_is(source->kind, "Settings") && value_at(source->object, "apiVersion") == NULL) {
-        kube_model_set_timeouts(kube, value_at(source->object, "spec.timeouts"));
-        kube_report(source, KUBE_NOTE, NULL, "only the timeouts are read, to replace defaults");
+        read_settings(source);
         return true;
     }
     if (known == NULL) {

@@ -6,7 +6,8 @@ import pytest
 import yaml
 
 from support import grpc_peers
-from support.api import route
+from support.api import documents, route
+from support.cluster import skeinctl
 from support.cluster import skeinctl
 from support.import_kube import (GATEWAY, IngressSite, config, http_route, http_rule, ingress, openshift, pods, run,
                                  service, specs)
@@ -43,6 +44,13 @@ def test_settings_in_the_input_replace_the_default_client_timeout():
     result = run([ingress("plain", "plain"),
                   {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"timeouts": {"client": "5s"}}}])
     assert [spec["timeouts"] for spec in specs(result, "Route") if "to" in spec] == [{"server": "1m", "tunnel": "1m"}]
+
+
+@pytest.mark.parametrize("timeouts", [{"clinet": "5s"}, {"client": "banana"}])
+def test_invalid_settings_in_the_input_are_an_error(timeouts):
+    settings = {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"timeouts": timeouts}}
+    result = skeinctl("import", "-f", "-", stdin=documents(ingress("plain", "plain"), settings))
+    assert result.returncode != 0 and f"spec.timeouts.{next(iter(timeouts))}" in result.stderr, result.stderr
 
 
 def test_a_quiet_two_way_stream_outlasts_the_client_timeout_of_settings(site):
