@@ -45,9 +45,17 @@ static void print_start(struct cli *cli, const json_t *guard)
                   text_at(guard, "until"));
     json_t *current = poll_guard(cli, text_at(guard, "id"));
     cli_print_texts(cli->err, "note: after a rollback, ", value_at(current, "rollbackWarnings"));
-    if (json_array_size(value_at(current, "rollbackWarnings")) > 0 &&
+    const json_t *warnings = value_at(current, "rollbackWarnings");
+    bool loses_protection = false;
+    for (size_t i = 0; i < json_array_size(warnings); i++) {
+        loses_protection |= strstr(text_of(json_array_get(warnings, i)), " protection") != NULL;
+    }
+    if (loses_protection &&
         (cli->args.given & (OPTION_GUARD | OPTION_UNDO_PROTECTION)) == OPTION_GUARD) {
-        (void)fputs("note: a guard removes protection only with --undo-protection\n", cli->err);
+        (void)fputs(
+            "note: a guard removes protection only with --undo-protection, or to restore an "
+            "address whose replacement has stopped the traffic\n",
+            cli->err);
     }
     json_decref(current);
     (void)fflush(cli->err);

@@ -153,7 +153,8 @@ static char *find_lost_protection(const struct guards *guards, const struct guar
     if (loss != NULL) {
         message = mem_printf(
             "The whole change stays, because a rollback would remove protection (%s). Correct the "
-            "change, or undo it with `skeinctl rollback KIND NAME` for each object. Only a write "
+            "change, or undo it with `skeinctl rollback KIND NAME` for each edited object and "
+            "`skeinctl delete` for each new one. Only a write "
             "with --undo-protection (API: undoProtection=true) lets its guard do that.",
             loss);
     }

@@ -941,6 +941,7 @@ static struct assessment *assessment_new(const struct impact_parts *parts,
         (struct preview){.cursor = &assessment->cursor,
                          .live = parts->routing,
                          .objects = parts->objects,
+                         .is_undo = request->is_undo,
                          .owners = ownership_view(parts->ownership)};
     effective_changes_init(&assessment->effect, parts->objects, request->changes, request->count);
     assessment->takeovers =

@@ -48,6 +48,7 @@ struct preview {
     struct change_set changes;
     struct claim_write claims; /* of the same changes */
     const struct owner_view *owners;
+    bool is_undo; /* as in struct admin_prediction */
 
     struct routing *routing; /* valid after preview_settle */
     struct preview_item *items;

@@ -326,6 +326,7 @@ static void compare_access(struct finding *finding, const struct preview *after,
     const struct protection_query query = {.settings = settings_spec_of(after->routing),
                                            .ids = {finding->id, finding->successor->id},
                                            .access_only = true,
+                                           .is_undo = finding->list->is_undo,
                                            .report = on_loss,
                                            .context = finding};
     protection_compare(&query, from, to);

@@ -157,6 +157,13 @@ static void report(const struct field_change *change, const char *field, const c
     mem_free(text);
 }
 
+static bool is_compared(const struct protection_query *query, const struct protection_row *row)
+{
+    return !query->access_only || row->loss == LOSS_ACCESS ||
+           row->type == &skein__waf__descriptor ||
+           (query->is_undo && (row->rule == rule_denied_methods || row->rule == rule_rate_limits));
+}
+
 static void compare_messages(const struct protection_query *query, const char *path,
                              const ProtobufCMessage *before, const ProtobufCMessage *after)
 {
@@ -172,8 +179,7 @@ static void compare_messages(const struct protection_query *query, const char *p
     }
     for (size_t i = 0; i < protection_row_count; i++) {
         const struct protection_row *row = &protection_rows[i];
-        if (row->type != type || row->rule == NULL ||
-            (query->access_only && row->loss != LOSS_ACCESS && type != &skein__waf__descriptor)) {
+        if (row->type != type || row->rule == NULL || !is_compared(query, row)) {
             continue;
         }
         const struct field_change change = {
@@ -277,6 +283,11 @@ bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsS
            waf_blocks(spec->waf) || route_denies_all(spec) ||
            (route_tls_terminates(spec->tls) &&
             compile_client_auth(spec->tls, settings != NULL ? settings->tls : NULL) != NULL);
+}
+
+bool route_limits_requests(const Skein__RouteSpec *spec)
+{
+    return spec->n_deny_methods + spec->n_rate_limits > 0 || spec->rate_limit != NULL;
 }
 
 bool route_matches_all(const Skein__RouteSpec *spec)

@@ -39,6 +39,8 @@ bool route_serves_content(const Skein__RouteSpec *spec);
 
 /* Whether the route refuses any client. settings may be NULL. */
 bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsSpec *settings);
+/* Whether the route denies methods or limits rates. Requests that a guard moves must keep both. */
+bool route_limits_requests(const Skein__RouteSpec *spec);
 
 /* Whether the route refuses a whole host, and so is there for what no other route takes. */
 bool route_is_default_denial(const Skein__RouteSpec *spec);

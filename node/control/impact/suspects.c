@@ -196,6 +196,7 @@ static bool may_hurt_host(const struct preview *after, const Skein__Route *route
             continue;
         }
         if (route_restricts_access(old, settings_spec_of(after->live)) ||
+            (after->is_undo && route_limits_requests(old)) ||
             (old->tls != NULL &&
              (is_wider || spec->tls == NULL || spec->tls->termination != old->tls->termination ||
               spec->tls->insecure != old->tls->insecure))) {
@@ -307,7 +308,8 @@ void suspects_add_deletions(struct preview *before, struct preview *after)
         }
         if (old != NULL && change->message == NULL &&
             change->kind->descriptor == &skein__route__descriptor &&
-            route_restricts_access(route_spec(old), settings_spec_of(after->live))) {
+            (route_restricts_access(route_spec(old), settings_spec_of(after->live)) ||
+             (after->is_undo && route_limits_requests(route_spec(old))))) {
             (void)preview_add(before, change->kind, change->id);
         }
     }

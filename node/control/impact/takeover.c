@@ -535,7 +535,8 @@ static void compare_sides(struct finder *finder, bool is_same_host, const struct
         from->is_dropped = from->restricts && !diverts(from->selector.spec) && only == NULL &&
                            !(is_same_host && from->stays) &&
                            !view_covers(finder, after, from, diverts);
-        if (from->restricts) {
+        if (from->restricts ||
+            (finder->search->after->is_undo && route_limits_requests(from->selector.spec))) {
             finder->guards[finder->guard_count++] = from;
         }
         bool is_displaced = finder->takeover.listener != NULL

@@ -109,6 +109,7 @@ static __attribute__((noinline)) struct proxy_flow *select_flow(const struct exc
     unsigned status = exchange->status;
     flow->counts.values[FLOW_UNSERVED] += exchange->endpoint == NULL && status / 100 == 4 &&
                                           status != 401 && status != 403 && status != 429 &&
+                                          exchange->reason != REASON_DENIED_METHOD &&
                                           exchange->reason != REASON_FIXED_RESPONSE;
     if (source.failed && exchange->reason != REASON_FIXED_RESPONSE) {
         /* An intercepted response is the endpoint's error like any other. */

@@ -94,11 +94,13 @@ def test_access_rules_that_refuse_every_client_pass(make_cluster, make_origin, t
 
     node.api.apply([backend("web", make_origin("web").address), route("web", "web.test", "web"),
                     {"kind": "Certificate", "metadata": {"name": "mtls"}, "spec": pair},
+                    route("get", "get.test", "web"),
                     tcp_route("peers", port, "web"), tcp_route("mtls", secure, "web", tls=tls)])
     with contextlib.ExitStack() as stack:
         warm(*[stack.enter_context(contextlib.closing(Repeater(send)))
-               for send in (fetch_with_tls, fetch_with_tcp, lambda: node.get("web.test"))])
+               for send in (fetch_with_tls, fetch_with_tcp, lambda: [node.get("web.test"), node.get("get.test")])])
         guard = guarded(node, [tcp_route("peers", port, "web", allowPeers=NOBODY),
+                               route("get", "get.test", "web", denyMethods=["GET"]),
                                tcp_route("mtls", secure, "web", tls={**tls, "clientAuth": client_auth})], "7s")
         done = node.ctl("patch", "route", "web", "-p", f"spec: {{allowFrom: {NOBODY}}}", "--guard", "7s")
         assert done.returncode == 0 and node.get("web.test").status == 403, done.stderr
@@ -118,6 +120,8 @@ def test_a_failing_change_stays_whole_if_it_adds_protection(make_cluster, make_o
 
     changes = {"field": (web("field", allowFrom=local), "allowFrom"),
                "sibling": (route("admin", "sibling.test", "sibling", path="/admin", allowFrom=local), "allowFrom"),
+               "methods": (route("put", "methods.test", "methods", path="/a", denyMethods=["PUT"]), "denyMethods"),
+               "rate": (route("login", "rate.test", "rate", path="/a", rateLimits=[{"requests": 1}]), "rateLimits"),
                "revoked": (web("revoked", auth=auth("bob")), "earlier credentials")}
     names = [*changes, "asked"]
     node.api.apply([item for name in names for item in (backend(name, good.address), web(name))])
