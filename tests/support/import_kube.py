@@ -49,7 +49,7 @@ def ingress(name, host, path="/", to="a", annotations=None, path_type="Prefix", 
 
 def run(objects, code=0):
     text = objects if isinstance(objects, str) else yaml.safe_dump_all(objects)
-    result = skeinctl("import", "-f", "-", "--domain", "apps.test", stdin=text)
+    result = skeinctl("import", "-f", "-", "--domain", "apps.test", stdin=text, timeout=120)
     assert result.returncode == code, result.stderr
     return result
 

@@ -11,6 +11,7 @@ from support.import_kube import (GATEWAY, GATEWAY_API, IngressSite, http_route, 
                                  resource, run, secret, service, specs)
 from support.pki import Pki, TlsScript, server_context
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 
 
@@ -241,10 +242,10 @@ def test_other_routing_kinds_are_errors():
 
 
 @pytest.mark.timing
-@pytest.mark.scale
 def test_ten_thousand_objects():
-    result = run(json.dumps([ingress(f"{'n' * 70}{i}", "a.test", f"/{i}") for i in range(10000)]))
-    assert result.stdout.count("kind: Route\n") == 10000
+    count = sized(300, 10000)
+    result = run(json.dumps([ingress(f"{'n' * 70}{i}", "a.test", f"/{i}") for i in range(count)]))
+    assert result.stdout.count("kind: Route\n") == count
 
 
 def test_http_routes(site):

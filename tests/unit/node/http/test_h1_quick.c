@@ -84,6 +84,7 @@ static void test_what_is_usual(void **state)
 static void test_names(void **state)
 {
     (void)state;
+    const size_t step = small_or_full(5, 1);
     for (size_t i = 0; i < ARRAY_LEN(h1_known_names); i++) {
         char text[sizeof(h1_known_names[i].text) + 1] = {0};
         memcpy(text, h1_known_names[i].text, sizeof(text) - 1);
@@ -94,7 +95,7 @@ static void test_names(void **state)
                                    text, (int)pad, "");
             for (size_t at = 17; at < 17 + len + 2; at++) {
                 char kept = raw[at];
-                for (int byte = 0; byte < 0x100; byte++) {
+                for (size_t byte = at % step; byte < 0x100; byte += step) {
                     raw[at] = (char)byte;
                     (void)both_agree(raw, (size_t)raw_len, false);
                 }

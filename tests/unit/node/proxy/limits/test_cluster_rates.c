@@ -173,7 +173,7 @@ static void overload_is_cut_to_the_limit(void **state)
         {1000, 1000, 0, 1200}, {1000, 1000, 0, 10000}, {100, 1000, 1, 1000},  {10, 1000, 0, 20},
         {10, 1000, 0, 500},    {600, 60000, 0, 300},   {100, 3600000, 0, 50},
     };
-    for (size_t i = 0; i < ARRAY_LEN(rows) * 2; i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows) * 2; i += small_or_full(3, 1)) {
         for (enum shape shape = EVEN; shape < SHAPE_COUNT; shape++) {
             start(i % 2 == 0 ? 3 : NODES_MAX, rows[i / 2].requests, rows[i / 2].window_ms,
                   rows[i / 2].burst);
@@ -245,7 +245,7 @@ static void a_sudden_flood_gets_one_burst(void **state)
                 {600, 60000, 50000},
                 {100, 60000, 10000},
                 {1000, 3600000, 20000}};
-    for (size_t i = 0; i < ARRAY_LEN(rows) * 2; i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows) * 2; i += small_or_full(3, 1)) {
         for (enum shape shape = EVEN; shape < SHAPE_COUNT; shape++) {
             start(i % 2 == 0 ? 3 : NODES_MAX, rows[i / 2].requests, rows[i / 2].window_ms, 0);
             sim.jitter_ms = 1;
