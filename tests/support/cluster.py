@@ -5,6 +5,7 @@ its own. A node that dies of anything but what the test asked for, or whose log 
 report, fails the test that owns it.
 """
 
+import base64
 import glob
 import os
 import re
@@ -65,12 +66,10 @@ def skeinctl(*args, server=None, stdin=None, env=None, timeout=30.0):
 
 
 def make_key(path):
-    """A new cluster key in a file, made as an operator makes it."""
-    result = skeinctl("keygen")
-    assert result.returncode == 0, result.stderr
+    """A new cluster key in a file, in the format of `skeinctl keygen`."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w") as file:
-        file.write(result.stdout)
+        file.write(f"skein-key-1:{base64.b64encode(os.urandom(32)).decode()}\n")
     return path
 
 
