@@ -30,7 +30,8 @@ def builds(mode):
                  "headers": "build clang proto", "cov-sample": "$python tests/cov/sample.py"}
     return commands | {
         "quick": {"quick": "build quick small_tests"},
-        "merge": {"asan": "build asan small_tests", "release": "build release -DSKEIN_TESTS=OFF process_tests gates"},
+        "merge": {"asan": "build asan small_tests",
+                  "release": "build release -DSKEIN_TESTS=OFF process_tests gates skein_sim"},
         "long": {"tsan": commands["tsan"] + " threaded_tests link_relay skein-waf"},
     }.get(mode, {})
 
@@ -46,7 +47,7 @@ def processes(name, build, marks, only="", needs=()):
 
 STRUCTURE = Section("structure", "*", "", "pytest tests/structure tests/runner")
 DEMO = Section("demo", "*", "quick", "bash -n tests/fresh.sh && deploy/run.sh --once && pytest tests/demo")
-PROXYCHECK = Section("proxycheck-asan-ubsan", "proxycheck", "asan", "tests/proxycheck/run.sh")
+PROXYCHECK = Section("proxycheck", "proxycheck", "release", "tests/proxycheck/run.sh")
 FAILOVER = Section("virtual-addresses", "net", "release", "tests/net/run.py")
 UPGRADE = processes("upgrade-from-latest-release", "release", "not old_release", "latest_release", (releases.LATEST,))
 
@@ -62,16 +63,18 @@ def quick():
 
 
 def merge():
-    """The release build gets only the tests that ASan cannot run or measure."""
+    """The release build gets what ASan cannot run or measure, and what it slows down most."""
+    simulations = "'^sim_(apart|crash|killed|small_(forgetful|churn|of_|calm|walled|mixed|ready|damage))'"
     return [
         STRUCTURE,
         Section("lint", "*", "", "tests/lint/run.py --changed", ("headers",)),
-        Section("unit-tests-asan-ubsan", CTEST, "asan", "unit asan -LE scale"),
-        PROXYCHECK,
+        Section("unit-tests-asan-ubsan", CTEST, "asan", f"unit asan -LE scale -E {simulations}"),
         Section("kubernetes-asan-ubsan", "kube", "asan", "pytest $(marked smoke tests/kube) -m smoke"),
         processes("processes-asan-ubsan", "asan", f"not alone and not timing and {CURRENT}"),
         processes("one-at-a-time-asan-ubsan", "asan", f"not timing and {CURRENT}", "alone"),
         Section("gates", "bench", "release", "unit release -R ^bench_"),
+        Section("simulator", "sim", "release", f"unit release -R {simulations}"),
+        PROXYCHECK,
         processes("processes", "release", f"not alone and {CURRENT}", "timing|memory"),
         processes("processes-one-at-a-time", "release", f"timing and {CURRENT}", "alone"),
         FAILOVER,
@@ -100,7 +103,7 @@ def ci(is_long=False):
         processes("older-releases", "release", "not latest_release", "old_release", old),
         Section("simulator-40-seeds", "sim", "release", "simulate 1 40 --nodes 20 --loss 0.2"),
         Section("unit-tests-asan-ubsan", CTEST, "asan", f"unit asan -E '^sim_({simulations})'"),
-        PROXYCHECK,
+        Section("proxycheck-asan-ubsan", "proxycheck", "asan", "tests/proxycheck/run.sh"),
         processes("processes-asan-ubsan", "asan", "not alone and not timing", needs=old),
         processes("one-at-a-time-asan-ubsan", "asan", "not timing", "alone", long_old),
         Section("kubernetes-asan-ubsan", "kube", "asan", "pytest tests/kube -m 'not timing'", old),
@@ -115,7 +118,7 @@ def long():
         Section("tests-of-the-latest-release", f"released {PROCESS}", "release",
                 "env -u SKEIN_LONG tests/released/run.py", (releases.THIRD,)),
         Section("unit-tests-tsan", CTEST, "tsan", "unit tsan -L threaded"),
-        Section("proxycheck", "proxycheck", "release", "tests/proxycheck/run.sh"),
+        PROXYCHECK,
         Section("proxycheck-non-owner", "proxycheck", "release", "tests/proxycheck/run.sh --non-owner"),
         Section("fuzz-corpora-valgrind", CTEST, "release", "tests/fuzz/run.sh memcheck build/release"),
         Section("bare-debian-12-and-13", "install", "", "tests/install/run.py"),
