@@ -56,9 +56,10 @@ def test_a_route_can_open_an_escaped_path(tier):
         assert send(tier[1], "git", path="/group%2Fproject" + rest).status == expected, rest
 
 
-def test_the_client_behind_a_trusted_proxy_decides(tier):
+@pytest.mark.parametrize("access", [{"allowFrom": ["192.0.2.0/24"]}, {"denyFrom": ["198.51.100.0/24"]}])
+def test_the_client_behind_a_trusted_proxy_decides(tier, access):
     apply(tier, {"kind": "Settings", "spec": {"trustedProxies": ["127.0.0.0/8"]}}, route("open", "list", "web"),
-          route("office", "list", "web", path="/office", allowFrom=["192.0.2.0/24"]))
+          route("office", "list", "web", path="/office", **access))
     for node in tier:
         assert [send(node, "list", {"X-Forwarded-For": client}, "//office").status
                 for client in ("192.0.2.1", "198.51.100.1")] == [200, 403]

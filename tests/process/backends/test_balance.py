@@ -588,6 +588,30 @@ def test_a_status_is_asked_elsewhere(driver_of, origins_of):
     assert ask(driver)[0] == 503  # the last answer is better than none
 
 
+def test_a_loop_is_not_retried_although_its_status_is_listed(driver_of, origins_of):
+    first, second = origins_of(2, status=508)
+    driver = driver_of(workers=1)
+    driver.backend("b", first, second)
+    driver.rule("/", "b", attempts=1, retry_on=8, statuses="508")
+    driver.host()
+    assert ask(driver)[0] == 508
+    assert len(first.requests + second.requests) == 1
+
+
+def test_retries_after_a_status_have_a_budget(driver_of, origins_of):
+    driver = driver_of(workers=1)
+    driver.backend("b", *origins_of(4, status=429))
+    driver.rule("/", "b", attempts=3, retry_on=8, statuses="429")
+    driver.host()
+
+    def is_refused():
+        assert {ask(driver)[0] for _ in range(15)} == {429}
+        return series(driver, "skein_backend_retries_refused_total") > 0
+
+    until(is_refused, "the budget refuses a retry")
+    assert series(driver, "skein_backend_retries_total") > 0
+
+
 def test_the_time_of_one_try(driver_of, origins_of):
     good, slow = origins_of(2)
     slow.gate.clear()

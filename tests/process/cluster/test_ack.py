@@ -7,6 +7,7 @@ import json
 import pytest
 
 from support.api import backend
+from support.threads import stopped
 from support.upgrade import Generations
 from support.wait import SLOW, until
 
@@ -103,3 +104,16 @@ def test_half_of_the_members_are_no_majority(make_cluster):
     other.kill()
     wait = node.api.apply(backend("half"), "?ack=majority&ackTimeout=20ms", 202).json()["wait"]
     assert not wait["confirmed"] and "1 of the 2 required nodes" in wait["detail"]
+    until(lambda: any(member["state"] == "dead" for member in node.api.cluster()["members"]), "a member is dead", 60)
+    wait = node.api.apply(backend("alone"), "?ack=all&ackTimeout=20ms", 202).json()["wait"]
+    assert not wait["confirmed"] and "1 of the 2 required nodes" in wait["detail"]
+
+
+def test_a_member_that_lacks_only_the_last_row_does_not_confirm(make_cluster):
+    """A Token has no history, so creating one writes a single row."""
+    node, other = make_cluster(2, workers=1).start()
+    node.api.apply(backend("both"))
+    token = {"metadata": {"name": "last"}, "spec": {"role": "Viewer"}}
+    with stopped(other.process):
+        response = node.api.call("POST", "/v1/tokens?ack=2&ackTimeout=20ms", token, expect=202)
+    assert "1 of the 2 required nodes" in response.text

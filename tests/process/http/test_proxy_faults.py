@@ -108,6 +108,23 @@ def test_connect_timeout_goes_to_another_endpoint(driver_of, origin_of):
     hole.close()
 
 
+@pytest.mark.parametrize("retry_on, sent, requests", [(2, b"", 2), (1, b"", 1), (2, b"HTTP/1.1 200 OK\r\n", 1)],
+                         ids=["listed", "only-connect-failures-listed", "partial-head"])
+def test_a_close_is_retried_only_if_listed_and_before_any_response(driver_of, origin_of, retry_on, sent, requests):
+    heads = []
+
+    def handler(wire, _):
+        heads.append(wire.head())
+        wire.send(sent)
+
+    driver = driver_of(workers=1)
+    driver.backend("b", origin_of(handler), origin_of(handler))
+    driver.rule("/", "b", attempts=1, retry_on=retry_on)
+    driver.host()
+    assert get(dial(driver.port))[0] == 502
+    assert len(heads) == requests
+
+
 @pytest.mark.parametrize("method, again", [("GET", True), ("PUT", True), ("POST", False), ("PATCH", False)])
 def test_stale_pooled_connection(driver_of, origin_of, method, again):
     """The endpoint takes the request on a pooled connection and closes without a byte."""

@@ -92,12 +92,15 @@ def test_large_bodies_wait_for_their_namespace(edge, is_revoked):
     edge.node.api.call("GET", "/v1/namespaces/hog/routes/late", expect=404 if is_revoked else 200)
 
 
-def test_a_write_ends_when_its_token_is_revoked_during_the_upload(edge):
+@pytest.mark.parametrize("is_name_reused", [False, True])
+def test_a_write_ends_when_its_token_is_revoked_during_the_upload(edge, is_name_reused):
     body = json.dumps(route("late", "late.test", "web", namespace="hog"))
     fields = {**tenant_headers(edge.node, "hog"), "Content-Type": "application/json", "Content-Length": len(body)}
     wire = ask(edge, head("/v1/apply", {**fields, "Expect": "100-continue"}, "POST"))
     assert " 100 " in wire.head()[0]
     edge.node.api.call("DELETE", "/v1/tokens/hog", expect=200)
+    if is_name_reused:
+        tenant_headers(edge.node, "hog")
     wire.send(body.encode())
     assert wire.response()[0] == 401
     edge.node.api.call("GET", "/v1/namespaces/hog/routes/late", expect=404)

@@ -44,6 +44,24 @@ static void test_same_node(void **state)
     store_close(store);
 }
 
+/* The node may have used more sequence numbers of that generation since the backup. */
+static void test_backup_of_the_current_generation(void **state)
+{
+    char backup[STORE_PATH_MAX];
+    struct err_info err;
+    struct store_restored restored;
+    struct store_opened opened;
+    struct store *store = open_store(*state);
+    struct store_identity before = store_identity(store);
+    store_close(store);
+    make_backup(*state, backup);
+    assert_int_equal(store_restore(*state, backup, false, NULL, &restored, &err), RC_OK);
+    store_close(open_noting(*state, &opened));
+    assert_true(opened.identity.node == before.node);
+    assert_true(opened.identity.generation > before.generation);
+    assert_true(opened.memory_lost);
+}
+
 /* One copy for two new nodes: they are two. */
 static void test_new_nodes(void **state)
 {
@@ -119,6 +137,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         FOLDER_TEST(test_same_node),
+        FOLDER_TEST(test_backup_of_the_current_generation),
         FOLDER_TEST(test_new_nodes),
         FOLDER_TEST(test_refusals),
     };

@@ -65,6 +65,17 @@ static void a_lone_observer_needs_twice_as_long(void **state)
     assert_int_equal(decide(&quorum, 1, 0, CHECK_DOWN, 11000), CHECK_UP);
 }
 
+static void split_votes_without_a_quorum_keep_the_verdict(void **state UNUSED)
+{
+    static const enum check_vote verdicts[] = {CHECK_UNKNOWN, CHECK_UP, CHECK_DOWN};
+    const struct quorum_votes votes = {.expected = 5, .up = 1, .down = 1};
+    for (size_t i = 0; i < ARRAY_LEN(verdicts); i++) {
+        struct quorum quorum = {0};
+        assert_int_equal(quorum_decide(&quorum, &votes, &pace, verdicts[i], 1000), verdicts[i]);
+        assert_int_equal(quorum_decide(&quorum, &votes, &pace, verdicts[i], 90000), verdicts[i]);
+    }
+}
+
 static void help_is_wanted_after_an_interval(void **state)
 {
     (void)state;
@@ -93,6 +104,7 @@ int main(void)
         cmocka_unit_test(a_quorum_decides),
         cmocka_unit_test(quorums_of_other_numbers),
         cmocka_unit_test(a_lone_observer_needs_twice_as_long),
+        cmocka_unit_test(split_votes_without_a_quorum_keep_the_verdict),
         cmocka_unit_test(help_is_wanted_after_an_interval),
         cmocka_unit_test(freshness_and_hold),
     };

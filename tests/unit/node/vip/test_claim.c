@@ -233,6 +233,18 @@ static void half_is_no_majority(void **state UNUSED)
     rig_deinit(&rig);
 }
 
+/* A request is repeated before its reply arrives, so the only reachable peer replies twice. */
+static void repeated_replies_are_one_vote(void **state UNUSED)
+{
+    settle(1, 4, 1);
+    size_t owner = rig_owner(&rig, 0, 0);
+    rig.delay_ms = claim_timing_of(0).ask_ms / 2 + 2;
+    rig.segment[(owner + 1) % 4] = rig.segment[(owner + 2) % 4] = 9;
+    rig_run(&rig, 20000);
+    assert_int_equal(rig.moves, 0);
+    rig_deinit(&rig);
+}
+
 /* Whoever is alone against a majority that is gone for good keeps what it has. */
 static void last_one_keeps(void **state)
 {
@@ -608,6 +620,7 @@ int main(void)
         cmocka_unit_test(partition_heals),
         cmocka_unit_test(lone_standby),
         cmocka_unit_test(half_is_no_majority),
+        cmocka_unit_test(repeated_replies_are_one_vote),
         cmocka_unit_test(last_one_keeps),
         cmocka_unit_test(stopped_process),
         cmocka_unit_test(lossy_hour),
