@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support.api import backend, documents, route
-from support.size import sized
 from support.wait import SLOW, until
 
 
@@ -284,7 +283,7 @@ def test_watch_of_a_forgotten_revision_says_so(shared):
 def test_others_are_served_while_a_large_manifest_is_read(shared, space):
     """What a node says of its own work can only be heard while that does not hold its loop."""
     api = shared[0].api
-    labels = {f"l{i}": "x" for i in range(sized(50000, 200000))}
+    labels = {f"l{i}": "x" for i in range(200000)}
     manifest = {"kind": "Namespace", "metadata": {"name": space, "labels": labels}}
     answers = []
 
