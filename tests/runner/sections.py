@@ -70,7 +70,6 @@ def merge():
         Section("lint", "*", "", "tests/lint/run.py --changed", ("headers",)),
         Section("unit-tests-asan-ubsan", CTEST, "asan", f"unit asan -LE scale -E {simulations}"),
         Section("kubernetes-asan-ubsan", "kube", "asan", "pytest $(marked smoke tests/kube) -m smoke"),
-        processes("processes-asan-ubsan", "asan", f"not alone and not timing and {CURRENT}"),
         processes("one-at-a-time-asan-ubsan", "asan", f"not timing and {CURRENT}", "alone"),
         Section("gates", "bench", "release", "unit release -R ^bench_"),
         Section("simulator", "sim", "release", f"unit release -R {simulations}"),
@@ -79,6 +78,7 @@ def merge():
         processes("processes-one-at-a-time", "release", f"timing and {CURRENT}", "alone"),
         FAILOVER,
         UPGRADE,
+        processes("processes-asan-ubsan", "asan", f"not alone and not timing and {CURRENT}"),
     ]
 
 
