@@ -8,7 +8,6 @@ import yaml
 from support import grpc_peers
 from support.api import documents, route
 from support.cluster import skeinctl
-from support.cluster import skeinctl
 from support.import_kube import (GATEWAY, IngressSite, config, http_route, http_rule, ingress, openshift, pods, run,
                                  service, specs)
 from support.wait import until
