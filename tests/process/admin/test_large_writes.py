@@ -5,6 +5,7 @@ import http.client
 import itertools
 import json
 import re
+import select
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
@@ -61,7 +62,9 @@ def under_way(node, query, objects, part):
     after = slices(node)
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.admin_port, timeout=60 * SLOW)) as connection:
         connection.request("POST", f"/v1/apply{query}", documents(*objects))
-        until(lambda: slices(node) >= after + part * (after - before), "the write is under way", 60, pause=0.005)
+        # A slice ends by time, so the write can need far fewer of them than a dry run on a busier machine.
+        until(lambda: slices(node) >= after + part * (after - before) or select.select([connection.sock], [], [], 0)[0],
+              "the write is under way", 60, pause=0.005)
         yield connection
 
 
