@@ -41,7 +41,9 @@ def test_rotations_continue(make_cluster, revoke):
     last = newest_epoch(node)
     node.kill()
     node.start().wait_ready()
-    until(lambda: min((key["epoch"] for key in ticket_keys(node)), default=0) > last, "new ticket keys replace them")
+    # The first key has the default life if the node made it before the Settings arrived.
+    until(lambda: min((key["epoch"] for key in ticket_keys(node) if revoke or key["epoch"] > 1), default=0) > last,
+          "new ticket keys replace them")
     until(lambda: key_count(node) == 1, "the old cluster key is removed")
 
 
