@@ -246,6 +246,7 @@ def test_a_lost_first_flight_is_relayed_again(trio):
     assert owner.api.metric("skein_http3_connections_total") == before + 1
 
 
+@pytest.mark.skipif(quic.connection is None, reason=quic.INSTALL)
 def test_tiny_datagrams_do_not_repeat_a_relayed_first_flight(trio):
     """Each repetition would give an address that is not validated another allowance of 3 times 1,200 bytes."""
     front = trio.nodes[1]
@@ -264,6 +265,7 @@ def test_tiny_datagrams_do_not_repeat_a_relayed_first_flight(trio):
     assert 0 < received <= 3 * sent
 
 
+@pytest.mark.skipif(quic.connection is None, reason=quic.INSTALL)
 def test_two_owners_together_keep_the_amplification_limit(trio):
     """A client repeats one datagram of a long first flight, and each node that gets the flight responds."""
     front, name = trio.nodes[1], "pair"
