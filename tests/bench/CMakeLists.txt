@@ -18,7 +18,7 @@ add_executable(cidr_bench cidr_bench.c)
 target_link_libraries(cidr_bench PRIVATE node_base)
 set_target_properties(paced relay steps cidr_bench lookup_bench change_bench place_bench
   PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bench)
-add_custom_target(gates DEPENDS lookup_bench change_bench place_bench paced relay)
+add_custom_target(gates DEPENDS lookup_bench change_bench place_bench paced relay steps)
 
 find_program(SKEIN_PYTHON NAMES /usr/bin/python3 python3)
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND SKEIN_PYTHON)

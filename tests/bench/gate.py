@@ -4,6 +4,7 @@
     gate.py lookup BUILD    instructions of a look-up with 100,000 hosts
     gate.py change BUILD    instructions of an endpoint change with 100,000 routes and with 5,000
     gate.py paced BUILD     the open-loop client charges a pause to all who would have come
+    gate.py place BUILD     instructions to place a host on 200 nodes
 """
 
 import json
@@ -17,6 +18,8 @@ import time
 LOOKUPS = 100  # LOOKUPS_COUNTED of lookup_bench.c
 LOOKUP_MAX = 1500
 CHANGE_GROWTH_MAX = 2.0
+PLACEMENTS = 10  # HOSTS_COUNTED of place_bench.c
+PLACEMENT_MAX = 8000
 
 
 def regions(build, *command):
@@ -106,12 +109,11 @@ def paced(build):
 
 
 def place(build):
-    """100,000 hosts on 200 nodes: 50 ms on a quiet machine, four times that on any."""
-    run = subprocess.run([os.path.join(build, "bench", "place_bench")], capture_output=True,
-                         text=True, timeout=120, check=True)
-    costs = json.loads(run.stdout)
-    print(json.dumps(costs))
-    return max(costs["one_ms"], costs["weights_ms"]) <= 4 * 50
+    cases = ("one owner", "three owners", "unequal weights", "three zones")
+    costs = [count / PLACEMENTS for count in regions(build, "place_bench")]
+    for case, cost in zip(cases, costs, strict=True):
+        print(f"{case}: {cost:.0f} instructions per host (at most {PLACEMENT_MAX})")
+    return max(costs) <= PLACEMENT_MAX
 
 
 if __name__ == "__main__":

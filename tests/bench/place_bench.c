@@ -1,16 +1,21 @@
 /*
  * What a change of members costs at 200 nodes and 100,000 routes of one host each: every host is
  * placed anew, for one owner, for three, with unequal weights, and for three in three zones.
- * Prints milliseconds of processor time, the best of some rounds, as JSON.
+ * Prints milliseconds of processor time, the best of some rounds, as JSON. With --marks, it places
+ * a few hosts in one region (marks.h) for each case.
  */
 #include "node/base/hash.h"
 #include "node/place/place.h"
+#include "tests/bench/marks.h"
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
-enum { NODES = 200, HOSTS = 100000, ROUNDS = 5 };
+enum { NODES = 200, HOSTS = 100000, HOSTS_COUNTED = 10, ROUNDS = 5 };
+
+bool marks_on;
 
 static uint64_t keys[HOSTS];
 
@@ -25,9 +30,12 @@ static uint64_t place_all(const struct place_member *members, uint32_t owners)
 {
     struct place *place = place_new(members, NODES, owners);
     uint64_t sum = 0;
-    for (size_t i = 0; i < HOSTS; i++) {
+    size_t hosts = marks_on ? HOSTS_COUNTED : HOSTS;
+    mark();
+    for (size_t i = 0; i < hosts; i++) {
         sum ^= place_print(place, keys[i]);
     }
+    mark();
     place_free(place);
     return sum;
 }
@@ -41,7 +49,7 @@ static double measure(uint32_t owners, uint32_t weights, uint32_t zones)
             .id = hash_mix64(i), .weight = (uint32_t)(i % weights) + 1, .zone = i % zones + 1};
     }
     uint64_t sum = place_all(members, owners);
-    for (size_t round = 0; round < ROUNDS; round++) {
+    for (size_t round = 0; round < ROUNDS && !marks_on; round++) {
         double start_ms = processor_ms();
         bool same = place_all(members, owners) == sum;
         double spent_ms = processor_ms() - start_ms;
@@ -53,8 +61,11 @@ static double measure(uint32_t owners, uint32_t weights, uint32_t zones)
     return best;
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
+    marks_on = argc > 1 && strcmp(argv[1], "--marks") == 0;
+    mark();
+    mark();
     for (uint64_t i = 0; i < HOSTS; i++) {
         char host[64];
         int len = snprintf(host, sizeof(host), "app%llu.example.com", (unsigned long long)i);
