@@ -62,9 +62,12 @@ package_promtool() {
 
 # packages_missing NAME...: prints those that are not installed.
 packages_missing() {
-    local name
+    local name states
+    # One query settles most names: each call reads dpkg's whole database.
+    states=$(dpkg-query -W -f ' ${Package}:${Architecture}=${db:Status-Status}' "$@" 2>/dev/null) || true
+    states=${states//:"$(dpkg --print-architecture)"=/:all=}
     for name in "$@"; do
-        package_installed "$name" || printf '%s ' "$name"
+        [[ $states = *" $name:all=installed"* ]] || package_installed "$name" || printf '%s ' "$name"
     done
 }
 

@@ -62,9 +62,9 @@ started_by_hand() {
     local dir pid argv
     for dir in /proc/[0-9]*; do
         pid=${dir#/proc/}
-        argv=$(tr '\0' '\n' 2>/dev/null <"$dir/cmdline") || continue
-        case ${argv%%$'\n'*} in *skeind | *nginx) ;; *) continue ;; esac
-        case "$argv" in
+        mapfile -d '' argv 2>/dev/null <"$dir/cmdline" || continue
+        case ${argv[0]:-} in *skeind | *nginx) ;; *) continue ;; esac
+        case "${argv[*]}" in
         *"$run_folder/"*) ;;
         *"${run_folder#"$top"/}/"*) [ "$(readlink "$dir/cwd")" = "$top" ] || continue ;;
         *) continue ;;
@@ -220,11 +220,16 @@ checks=( # host, path, backends that may answer
     "two.apps.example.com /some/page web-1 web-2 api-1"
 )
 
-# ask NODE HOST PATH: prints "STATUS BACKEND"
+# ask NODE HOST PATH [COUNT]: prints "STATUS BACKEND" for each request, which has its own connection.
 ask() {
-    local out
-    out=$(curl -s -m 5 -w '%{http_code}' -H "Host: $2" "http://127.0.0.1:$(http_port "$1")$3")
-    echo "${out: -3} $(head -1 <<<"$out" | tr -c 'a-z0-9-\n' ' ' | cut -c1-40)"
+    local urls=() url out backend
+    url=http://127.0.0.1:$(http_port "$1")$3
+    while [ ${#urls[@]} -lt "${4:-1}" ]; do urls+=("$url"); done
+    curl -s -m 5 -w $'%{http_code}\f' -H "Host: $2" -H 'Connection: close' "${urls[@]}" |
+        while read -r -d $'\f' out; do
+            backend=${out%%[!a-z0-9-]*}
+            echo "${out: -3} ${backend:0:40}"
+        done
 }
 
 served_by_any() { # NODE CHECK: one request that gets what it should
@@ -243,7 +248,7 @@ served_over_tls() { # NODE: secure.example.com, with the cluster's own certifica
 
 # Prints the table; returns 1 if any request was not answered by a backend it was meant for.
 send_requests() {
-    local node check host path rest answer i ok bad=0 name summary
+    local node check host path rest answer answers i ok bad=0 name summary
     say ""
     printf '%-5s %-42s %5s %5s  %s\n' NODE URL SENT OK 'ANSWERED BY'
     for node in "${nodes[@]}"; do
@@ -251,8 +256,9 @@ send_requests() {
             read -r host path rest <<<"$check"
             local -A count=()
             ok=0
+            mapfile -t answers < <(ask "$node" "$host" "$path" $requests_each)
             for ((i = 0; i < requests_each; i++)); do
-                answer=$(ask "$node" "$host" "$path")
+                answer=${answers[i]:-000}
                 name=${answer#* }
                 if [ "${answer%% *}" = 200 ] && [[ " $rest " == *" $name "* ]]; then
                     ok=$((ok + 1))
@@ -328,6 +334,7 @@ run_folder=$top/build/run
 # A unix socket's path must stay below 108 bytes.
 [ ${#run_folder} -le 80 ] || run_folder=$(mktemp -d /tmp/skein.XXXXXX)
 
+check_ports # also before the build, which takes minutes
 say "Building build/quick, which is not optimized: use deploy/package.sh for production or benchmarks."
 { cmake --preset quick && cmake --build --preset quick --target skeind skeinctl; } 2>&1 |
     tee build/quick.log | build_progress || {
