@@ -3,6 +3,7 @@
 
 C goes through clang-tidy (source also with -Wconversion), Python through flake8 and mypy, shell through
 shellcheck, and JavaScript through eslint and tsc --checkJs. A missing tool is a failure.
+All C files, exempt ones too, go through clang-format.
 A C file that passed is checked again only when one of its inputs changes; see cache.py.
 base.txt names a commit at which all files passed.
 """
@@ -18,6 +19,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from cache import PassedChecks  # noqa: E402
+from formatting import unformatted  # noqa: E402
 from support.files import project_files  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
@@ -53,7 +55,7 @@ def changed_files(files, top=TOP):
         changed.update(git("ls-files", "-zo", "--exclude-standard").split("\0"))
     except subprocess.CalledProcessError:
         return files
-    if changed & {".clang-tidy", "tests/lint/eslint.json"}:
+    if changed & {".clang-format", ".clang-tidy", "tests/lint/eslint.json"}:
         return files
     # A change of one JavaScript module can break the types of those that import it.
     has_javascript = any(path.endswith(".js") for path in changed)
@@ -123,6 +125,7 @@ def main():
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         results = pool.map(check, commands(chosen, args.build))
         found = sorted({line for lines in results for line in lines})
+    found += unformatted(TOP, args.files or (changed_files(project_files()) if args.changed else project_files()))
     print(*found, f"lint: {len(chosen)} files, {len(found)} findings", sep="\n")
     return 1 if found else 0
 

@@ -19,6 +19,7 @@ def own_cache(tmp_path, monkeypatch):
 @pytest.mark.parametrize("name,clean,faulty,finding", [
     ("a.c", "long f(long n) { return n; }\n", "short f(long n) { return n; }\n", "conversion"),
     ("a.c", "#define TWICE(n) (2 * (n))\n", "#define TWICE(n) 2 * n\n", "bugprone-macro-parentheses"),
+    ("a.c", "long f(void);\n", "long   f(void) ;\n", "clang-format"),
     ("a.py", "print(1)\n", "import os\n", "F401"),
     ("a.py", "n: int = 1\n", "n: int = 'one'\n", "[assignment]"),
     ("a.sh", '#!/bin/sh\nls "$1"\n', "#!/bin/sh\nls $1\n", "SC2086"),
@@ -35,6 +36,8 @@ def test_linter(tmp_path, name, clean, faulty, finding):
 
     result = lint(clean)
     assert result.returncode == 0, result
+    if finding == "clang-format" and "SKIPPED" in result.stdout:
+        pytest.skip("the format check needs clang-format 14")
     result = lint(faulty)
     assert result.returncode == 1 and finding in result.stdout, result
 

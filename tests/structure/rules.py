@@ -9,8 +9,6 @@ import collections
 import functools
 import os
 import re
-import shutil
-import subprocess
 
 from support.files import project_files
 
@@ -190,7 +188,7 @@ def code_only(source):
         if token[0] == '"' and source[source.rfind("\n", 0, match.start()) + 1:match.start()].strip() \
                 .startswith("#"):
             return token
-        return re.sub(r"[^\n]", " ", token)
+        return "\n".join(" " * len(line) for line in token.split("\n"))
     return _TOKEN.sub(blank, source)
 
 
@@ -334,12 +332,12 @@ def rule_dead_functions(tree):
     for path in sources(tree):
         code = code_only(text(tree, path))
         lines = code.split("\n")
-        for name, line, length in functions(code):
+        for name, line, length in functions(text(tree, path)):
             body = slice(line - 1, line - 1 + length)
             uses[name].update(_NAME.findall("\n".join(lines[body])))
             lines[body] = [""] * length
             head = "\n".join(lines[max(line - 9, 0):line])
-            if re.search(rf"^(?!static\b)\w.*[ *]{re.escape(name)}\(", head, re.M):
+            if name in re.findall(r"[ *](\w+)\(", "\n".join(re.findall(r"^(?!static\b)\w.*", head, re.M))):
                 exported[name] = f"{path}:{line}"
         # Outside of function bodies, tables and macros refer to functions. Declarations do not count.
         rest = "\n".join(lines)
@@ -368,7 +366,7 @@ def rule_guarded_operand(tree):
     pattern = re.compile(rf"(?:{flag}) \? (?=({term}) : ({term})(\) [-+|^] [\dA-Z])?)")
     bad = []
     for path in sources(tree):
-        code = re.sub(r"\s+", " ", code_only(text(tree, path)))
+        code = ";".join(re.sub(r"\s+", " ", part) for part in code_only(text(tree, path)).split(";") if "?" in part)
         for match in pattern.finditer(code):
             chosen, other, constant_follows = match.groups()
             if other == "0":
@@ -534,29 +532,4 @@ def rule_scripts(tree):
             and not re.search(rb"^set -e?u(o| -o) pipefail", tree[path], re.M)]
 
 
-NO_FORMATTER = ("the format check needs clang-format 14, because other versions format differently: "
-                "use Debian 12, or put conda-forge's clang-format=14 in PATH")
-
-
-def formatter():
-    """clang-format of the pinned version, or None."""
-    for name in ("clang-format-14", "clang-format"):
-        program = shutil.which(name)
-        if program and b"version 14." in subprocess.run([program, "--version"], stdout=subprocess.PIPE,
-                                                        check=True).stdout:
-            return program
-    return None
-
-
-def rule_format(root, paths):
-    """What the formatter would change. Needs files on disk: not a function of a tree."""
-    run = subprocess.run([formatter(), "--dry-run", "-Werror", "--style=file", *paths], cwd=root,
-                         stderr=subprocess.PIPE, check=False)
-    bad = re.findall(r"^(\S+?:\d+):\d+: error: code should be clang-formatted", run.stderr.decode(), re.M)
-    if run.returncode != 0 and not bad:
-        bad = [run.stderr.decode()[:500]]
-    return [f"{place}: not as clang-format 14 writes it" for place in bad]
-
-
-RULES = [value for name, value in sorted(globals().items())
-         if name.startswith("rule_") and name != "rule_format"]
+RULES = [value for name, value in sorted(globals().items()) if name.startswith("rule_")]

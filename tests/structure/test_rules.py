@@ -202,13 +202,3 @@ def test_code_only_keeps_lines():
     code = rules.code_only(source)
     assert code.count("\n") == source.count("\n")
     assert code.split() == ["a", "b", "c", "#include", '"e.h"']
-
-
-def test_formatter_complains(tmp_path):
-    if rules.formatter() is None:
-        pytest.skip(rules.NO_FORMATTER)
-    (tmp_path / ".clang-format").write_text("BasedOnStyle: LLVM\n")
-    (tmp_path / "bad.c").write_text("int   x ;\n")
-    (tmp_path / "good.c").write_text("int x;\n")
-    assert rules.rule_format(tmp_path, ["good.c"]) == []
-    assert rules.rule_format(tmp_path, ["good.c", "bad.c"])[0].startswith("bad.c:1")

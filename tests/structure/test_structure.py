@@ -19,13 +19,6 @@ def test_rule(rule):
     assert not bad, f"{rule.__doc__}\n" + "\n".join(bad)
 
 
-def test_format():
-    if rules.formatter() is None:
-        pytest.skip(rules.NO_FORMATTER)
-    bad = rules.rule_format(ROOT, rules.c_files(TREE))
-    assert not bad, "\n".join(bad)
-
-
 def test_there_is_something_to_check():
     assert len(rules.sources(TREE)) > 20
 
