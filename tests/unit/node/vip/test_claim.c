@@ -556,12 +556,13 @@ static uint64_t chaos(uint64_t seed, size_t nodes, bool timed)
 static void any_faults(void **state)
 {
     (void)state;
-    for (uint64_t seed = first_seed(); seed < first_seed() + 5 * seed_count(); seed++) {
+    const size_t runs = small_or_full(2, 5) * seed_count();
+    for (uint64_t seed = first_seed(); seed < first_seed() + runs; seed++) {
         uint64_t trace = chaos(seed, 2 + seed % 4, false);
         if (seed % 10 == 0) {
             CHECK(&rig, seed, chaos(seed, 2 + seed % 4, false) == trace); /* replayable */
         }
-        if (seed < first_seed() + 2 * seed_count()) {
+        if (seed < first_seed() + small_or_full(1, 2) * seed_count()) {
             (void)chaos(seed, 2 + seed % 4, true);
         }
     }

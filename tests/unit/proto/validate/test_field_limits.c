@@ -4,6 +4,7 @@
 #include "tests/unit/proto/objects.h"
 
 #include "proto/address_list.h"
+#include "proto/fields.h"
 
 #include <stdio.h>
 
@@ -58,6 +59,12 @@ static void visit_list(struct limit_walk *walk, const ProtobufCFieldDescriptor *
 {
     size_t length =
         address_list_spec(walk->object) != NULL ? ADDRESS_LIST_NETWORKS_MAX + 1 : LONG_LIST_ITEMS;
+    const ProtobufCMessageDescriptor *parent = ((ProtobufCMessage *)(void *)message)->descriptor;
+    const struct field_info *infos = message_field_infos(parent);
+    size_t stated = infos != NULL ? infos[field - parent->fields].count_max : 0;
+    if (stated != 0) {
+        length = MIN(length, stated + 1);
+    }
     void **items = mem_array(length, sizeof(*items));
     size_t *count = (void *)(message + field->quantifier_offset);
     const ProtobufCMessageDescriptor *type =
