@@ -35,6 +35,7 @@ struct held {
     bool seals;
     bool is_void; /* wiped: expired, revoked or one too many */
     uint64_t expires_ms;
+    uint64_t retired_ms;      /* when its first successor began; valid while expires_ms is set */
     uint64_t has[LISTED_MAX]; /* ids of members that have it */
     size_t has_count;
 };
@@ -283,12 +284,15 @@ static void set_expiry(struct tickets_core *core, const struct tickets_settings 
                 successor_ms = MIN(successor_ms, other->not_before_ms);
             }
         }
-        held->expires_ms = 0;
         if (successor_ms == UINT64_MAX) {
+            held->expires_ms = 0;
             continue;
         }
+        /* A successor with a shorter life expires first, which must not extend this key's life. */
+        held->retired_ms =
+            held->expires_ms == 0 ? successor_ms : MIN(held->retired_ms, successor_ms);
         uint64_t life_ms = (uint64_t)MAX(settings->life_s, held->key.life_s) * 1000;
-        held->expires_ms = successor_ms + life_ms + 2 * wait_ms(settings);
+        held->expires_ms = held->retired_ms + life_ms + 2 * wait_ms(settings);
         if (wall_ms >= held->expires_ms) {
             void_key(held, wall_ms);
         }

@@ -477,6 +477,25 @@ static void test_clusters(void **state)
     }
 }
 
+static void test_a_key_expires_after_its_shorter_lived_successors(void **state)
+{
+    (void)state;
+    const struct tickets_settings hourly = {true, 3600, 3600};
+    struct tickets_core *core = tickets_core_new(1);
+    for (uint8_t hour = 0; hour <= 14; hour++) {
+        const struct tickets_world world = {.wall_ms = BASE_MS + hour * HOUR_MS};
+        struct tickets_key key = key_of(hour, hour + 1u, world.wall_ms, 0);
+        key.life_s = hour == 0 ? twelve.life_s : hourly.life_s;
+        assert_true(tickets_core_put(core, &key));
+        struct tickets_todo todo;
+        struct tickets_shown oldest;
+        tickets_core_step(core, &hourly, &world, &todo);
+        tickets_core_at(core, tickets_core_count(core) - 1, &oldest);
+        assert_int_equal(oldest.key->epoch == 1, hour <= 13);
+    }
+    tickets_core_free(core);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -489,6 +508,7 @@ int main(void)
         cmocka_unit_test(test_caps),
         cmocka_unit_test(test_disabled),
         cmocka_unit_test(test_clusters),
+        cmocka_unit_test(test_a_key_expires_after_its_shorter_lived_successors),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
