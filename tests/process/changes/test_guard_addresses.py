@@ -10,6 +10,7 @@ from support.api import backend, route, tcp_route, udp_route
 from support.guards import Repeater, ended, guarded, warm
 from support.netns import private_network
 from support.ports import free_port
+from support.size import sized
 from support.wait import until
 
 HERE, ELSEWHERE = "127.0.0.1", "127.0.0.2"
@@ -92,6 +93,19 @@ def test_a_wrong_address_of_a_route_is_rolled_back(make_cluster, make_origin):
         kept = [guarded(node, [cases.edits.pop(name)], "40s") for name in ("protected", "narrowed")]
         cases.check_rollbacks()
         assert [ended(node, guard)["state"] for guard in (intended, *kept)] == ["Passed", "Failed", "Failed"]
+
+
+def test_through_a_non_owner_while_a_node_is_dead(make_site, make_origin):
+    site = make_site(size=sized(3, 8))
+    with Cases(site.front, make_origin("web")) as cases:
+        cases.edit(cases.add("http", "closed")[0], allowFrom=["192.0.2.0/24"])
+        cases.edit(cases.add("http", "host")[0], host="typo.test")
+        cases.start()
+        guards = [guarded(site.front, [cases.edits[name]], time) for name, time in (("closed", "10s"), ("host", "10m"))]
+        site[1].kill()
+        assert [ended(site.front, guard)["state"] for guard in guards] == ["Passed", "RolledBack"]
+    until(lambda: all(node.get("host.test", "/a").status == 200 for node in site.running()), "the host is back")
+    assert {node.get("closed.test", "/a").status for node in site.running()} == {403}
 
 
 def test_a_wrong_address_of_a_listener_is_rolled_back(make_cluster, make_origin):
