@@ -137,6 +137,7 @@ def test_sigterm_answers_what_is_in_flight(cluster, make_origin):
         thread.start()
     until(lambda: origin.count - before == 20, "all requests are with the origin")
     node.terminate()
+    until(lambda: node.api.call("GET", "/readyz").status == 503, "the node is not ready")
     until(lambda: _refuses(node), "the node has closed its listener")
     wait_idle(node.process.pid)
     origin.released.set()
@@ -148,6 +149,8 @@ def test_sigterm_answers_what_is_in_flight(cluster, make_origin):
     assert not node.faults()
     with pytest.raises(OSError):
         node.get("web.example.com")
+    until(lambda: all({m["name"]: m["state"] for m in other.api.cluster()["members"]}[node.name] == "left"
+                      for other in cluster.running()), "the peers know that the node has left")
 
 
 @pytest.mark.smoke
@@ -164,29 +167,6 @@ def test_sigterm_under_load_loses_nothing(cluster, make_origin, show):
     show(f"nodes stopped and started under load: {load.summary()}")
     assert not load.lost, load.lost[:5]
     assert not load.repeated
-
-
-def test_a_node_that_stops_says_so_first(cluster, make_origin):
-    """/readyz turns to 503 for an outside balancer, and the others hear that the node left."""
-    origin = make_origin("slow")
-    _serve(cluster, origin)
-    origin.delay = 60 * SLOW
-    node = cluster[1]
-    thread = threading.Thread(target=lambda: node.get("web.example.com", timeout=20))
-    before = origin.count
-    thread.start()
-    until(lambda: origin.count > before, "a request is with the origin")
-    node.terminate()
-    until(lambda: node.api.call("GET", "/readyz").status == 503, "readyz says no")
-    origin.released.set()
-    thread.join()
-    assert node.wait_exit() == 0
-    for other in cluster.running():
-        until(
-            lambda other=other: {m["name"]: m["state"] for m in other.api.cluster()["members"]}["r2"]
-            == "left",
-            f"{other.name} says that r2 left",
-        )
 
 
 def test_kill_of_an_endpoint_moves_requests_to_the_others(shared, unique, make_origin):

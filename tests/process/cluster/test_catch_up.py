@@ -133,9 +133,10 @@ def test_only_the_bootstrap_node_starts_a_cluster(make_cluster: Any, site: str) 
 def test_new_cluster_starts_and_restarts(make_cluster: Any, site: str, size: int) -> None:
     cluster = make_cluster(size, workers=1)
     everybody = [node.gossip_address for node in cluster]
-    for node in cluster:
-        node.start(everybody, ENDLESS_WAIT)
-    cluster.wait_ready()[0].api.apply(site)
+    for node in cluster:  # the list may or may not include the node itself
+        node.start(cluster.others(node) if node is cluster[0] else everybody, ENDLESS_WAIT)
+    assert all(node.get("web.test").status == 404 for node in cluster.wait_ready())
+    cluster[0].api.apply(site)
     for running, flags in ((cluster.nodes, ENDLESS_WAIT), (cluster.nodes[1:], SHORT_WAIT)):
         for node in cluster:
             node.kill()

@@ -139,14 +139,10 @@ def test_survivors_notice_the_death_and_go_on(cluster, make_origin):
         assert node.get("late.example.com").status == 200
         assert node.api.is_ready()
 
-
-def test_last_node_standing_serves_and_accepts(cluster, make_origin):
-    _seed(cluster[0], make_origin("web"), 3)
     cluster[0].kill()
-    cluster[1].kill()
-    cluster[2].api.put("routes", "alone", {"host": "alone.example.com", "to": [{"backend": "web"}]}, ack=None)
-    until(lambda: cluster[2].get("alone.example.com").status == 200, "the change serves")
-    assert cluster[2].api.is_ready()
+    cluster[1].api.put("routes", "alone", {"host": "alone.example.com", "to": [{"backend": "web"}]}, ack=None)
+    until(lambda: cluster[1].get("alone.example.com").status == 200, "the last node serves its own write")
+    assert cluster[1].api.is_ready()
 
 
 def test_no_acknowledged_write_is_lost_when_all_are_killed(cluster, make_origin, show):

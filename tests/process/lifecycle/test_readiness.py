@@ -108,11 +108,3 @@ def test_key_that_does_not_decrypt_the_database(make_cluster, tmp_path):
     wait_unready(node, "wrong cluster key")
     reload_key(node, cluster.key)
     assert node.api.list("certificates")[0]["spec"] == before[0]["spec"]
-
-
-def test_new_cluster_whose_nodes_list_each_other(make_cluster):
-    cluster = make_cluster(3)
-    for node in cluster:
-        cluster.restart(node, extra=["--node.joinWait", "5m"])
-    cluster.wait_ready()
-    assert all(node.get("unknown.test").status == 404 for node in cluster)

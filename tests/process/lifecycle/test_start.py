@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import socket
 import time
 
@@ -117,32 +118,19 @@ def test_port_in_use(node, flag):
         assert "Sanitizer" not in result.stderr
 
 
-def test_the_socket_of_a_running_node_is_not_taken(node, tmp_path):
+def test_the_socket_and_data_folder_are_taken_only_from_a_dead_node(node, tmp_path):
     node.start()
     node.wait_ready()
     other = Node(str(tmp_path), "other", node.key)
     result = run_skeind(*_replaced(other.arguments(), "--admin.unix", node.socket))
     assert result.returncode == 69 and node.socket in result.stderr, result
-    assert node.api.is_ready()
-    assert node.ctl("cluster").returncode == 0
-
-
-def test_a_stale_socket_is_replaced(node):
-    node.start()
-    node.wait_ready()
-    node.kill()
-    assert os.path.exists(node.socket)
-    node.start()
-    node.wait_ready()
-
-
-def test_the_data_folder_of_a_running_node_is_not_taken(node, tmp_path):
-    node.start()
-    node.wait_ready()
-    other = Node(str(tmp_path), "other", node.key)
     result = run_skeind(*_replaced(other.arguments(), "--node.dataDir", node.data))
     assert result.returncode not in (0, 1) and node.data in result.stderr, result
     assert node.api.is_ready()
+    assert node.ctl("cluster").returncode == 0
+    node.kill()
+    assert os.path.exists(node.socket)
+    node.start().wait_ready()
 
 
 @pytest.mark.parametrize("content", [
@@ -192,9 +180,6 @@ def test_node_without_peers_says_so_and_is_ready_after_a_while(node):
     node.wait_ready(60)
 
 
-def test_sigint_and_sigterm_end_with_0(node):
-    for signal_number in (2, 15):
-        node.start()
-        node.wait_ready()
-        node.process.send_signal(signal_number)
-        assert node.wait_exit() == 0, node.log_tail()
+def test_sigint_ends_with_0(node):
+    node.start().wait_ready().process.send_signal(signal.SIGINT)
+    assert node.wait_exit() == 0, node.log_tail()
