@@ -9,9 +9,14 @@ VARIABLES = ["request.target", "path", "query", "host", "method", "scheme", "cli
              "cert.presented.subject", "cert.presented.issuer"]
 
 
+@pytest.fixture(scope="module")
+def node(module_site):
+    return module_site(size=1).owner
+
+
 @pytest.mark.parametrize("variable", VARIABLES)
-def test_a_route_with_a_variable_beside_a_redirect_to_https(shared, unique, variable):
-    node, host = shared[0], f"{unique}.test"
+def test_a_route_with_a_variable_beside_a_redirect_to_https(node, unique, variable):
+    host = f"{unique}.test"
     node.api.apply([backend(unique, "127.0.0.1:9"),
                     route(unique, host, unique, tls={"termination": "Edge", "insecure": "Redirect"})])
     condition = {"name": f"%{{{variable}}}", "value": "other", "invert": True}

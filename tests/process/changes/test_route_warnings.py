@@ -7,9 +7,15 @@ from support.ports import free_port
 from support.wait import until
 
 
+@pytest.fixture(scope="module")
+def site(module_site):
+    return module_site(size=1)
+
+
 @pytest.fixture
-def node(make_cluster):
-    return make_cluster(1, workers=1).start()[0]
+def node(site):
+    yield site.owner
+    site.api.apply(site.api.call("GET", "/v1/export").json()["items"], "?delete=true")
 
 
 def test_patterns_in_paths(node):

@@ -61,8 +61,8 @@ def test_a_bad_timeout_writes_nothing(pair):
     assert node.api.list("backends") == node.api.list("bans") == []
 
 
-def test_every_operation_with_ack_has_the_timeout(shared):
-    paths = shared[0].api.call("GET", "/openapi.json").json()["paths"]
+def test_every_operation_with_ack_has_the_timeout(pair):
+    paths = pair[0].api.call("GET", "/openapi.json").json()["paths"]
     texts = [json.dumps(operation) for path in paths.values() for operation in path.values()]
     with_ack = [text for text in texts if '"ack"' in text or '/ack"' in text]
     assert with_ack and all("ackTimeout" in text for text in with_ack)

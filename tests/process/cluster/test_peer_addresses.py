@@ -55,6 +55,11 @@ def test_node_that_has_run_before_still_starts(make_cluster: Any) -> None:
     assert "is the unspecified address" in node.log()
 
 
+@pytest.fixture(scope="module")
+def key() -> str:
+    return str(skeinctl("keygen").stdout)
+
+
 @pytest.mark.parametrize("words, cause", [
     ("join 0.0.0.0", "not a unicast address"),
     ("join ::", "not a unicast address"),
@@ -65,14 +70,13 @@ def test_node_that_has_run_before_still_starts(make_cluster: Any) -> None:
     ("init --advertise ff02::1", "not a unicast address"),
     ("init --advertise 127.0.0.1:0", "no port from 1"),
 ])
-def test_setup_refuses(tmp_path: pathlib.Path, words: str, cause: str) -> None:
-    result = skeinctl(*words.split(), "--key-file", "-", "--config-dir", str(tmp_path), stdin=skeinctl("keygen").stdout)
+def test_setup_refuses(tmp_path: pathlib.Path, key: str, words: str, cause: str) -> None:
+    result = skeinctl(*words.split(), "--key-file", "-", "--config-dir", str(tmp_path), stdin=key)
     assert result.returncode != 0 and cause in result.stderr, result.stderr
     assert not list(tmp_path.iterdir())
 
 
-def test_join_keeps_the_final_dot(tmp_path: pathlib.Path) -> None:
-    result = skeinctl("join", "peer.test.", "--key-file", "-", "--config-dir", str(tmp_path),
-                      stdin=skeinctl("keygen").stdout)
+def test_join_keeps_the_final_dot(tmp_path: pathlib.Path, key: str) -> None:
+    result = skeinctl("join", "peer.test.", "--key-file", "-", "--config-dir", str(tmp_path), stdin=key)
     assert result.returncode == 0, result.stderr
     assert "peer.test.:7946" in (tmp_path / "skein.yaml").read_text()

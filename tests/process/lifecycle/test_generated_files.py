@@ -146,29 +146,34 @@ def test_development_key_is_replaced_only_without_a_database(tmp_path_factory: A
     assert [path.read_text() for path in key.parent.glob("cluster.key.*")] == ([damaged] if damaged else [])
 
 
+@pytest.fixture(name="source", scope="module")
+def fixture_source(module_site: Any) -> Any:
+    site = module_site(size=1)
+    site.apply(backend("web", "127.0.0.1:1"))
+    return site.owner
+
+
 def limit_file_size() -> None:
     signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
     resource.setrlimit(resource.RLIMIT_FSIZE, (64, 64))
 
 
 @pytest.mark.parametrize("command", [["export", "--out"], ["backup"]])
-def test_failed_write_keeps_the_previous_file(node: Any, tmp_path: pathlib.Path, command: list[str]) -> None:
-    node.start().wait_ready().api.apply(documents(backend("web", "127.0.0.1:1")))
+def test_failed_write_keeps_the_previous_file(source: Any, tmp_path: pathlib.Path, command: list[str]) -> None:
     path = tmp_path / "out" / "file"
     path.parent.mkdir()
     path.write_text("previous")
-    words = [SKEINCTL, "--server", node.url, *command, str(path)]
+    words = [SKEINCTL, "--server", source.url, *command, str(path)]
     assert subprocess.run(words, preexec_fn=limit_file_size, capture_output=True, check=False).returncode == 1
     assert [(one.name, one.read_text()) for one in path.parent.iterdir()] == [("file", "previous")]
     subprocess.run(words, capture_output=True, check=True)
     assert b"web" in path.read_bytes()
 
 
-def test_export_keeps_links_modes_and_pipes(node: Any, tmp_path: pathlib.Path) -> None:
-    node.start().wait_ready().api.apply(documents(backend("web", "127.0.0.1:1")))
+def test_export_keeps_links_modes_and_pipes(source: Any, tmp_path: pathlib.Path) -> None:
     (tmp_path / "file").touch(0o600)
     (tmp_path / "link").symlink_to("file")
-    assert node.ctl("export", "--out", str(tmp_path / "link")).returncode == 0
+    assert source.ctl("export", "--out", str(tmp_path / "link")).returncode == 0
     assert (tmp_path / "file").stat().st_mode & 0o777 == 0o600
     assert "web" in (tmp_path / "file").read_text()
-    assert "web" in node.ctl("export", "--out", "/dev/stdout").stdout
+    assert "web" in source.ctl("export", "--out", "/dev/stdout").stdout

@@ -20,7 +20,8 @@ def _database(node):
 
 @pytest.mark.parametrize("damage", sized(["header", "pages", "truncated"],
                                          ["header", "pages", "truncated", "empty-file"]))
-def test_damaged_database_is_moved_aside_and_refilled(cluster, make_origin, damage):
+def test_damaged_database_is_moved_aside_and_refilled(make_cluster, make_origin, damage):
+    cluster = make_cluster(2).start()
     origin = make_origin("web")
     cluster[0].api.apply(
         documents(
@@ -28,7 +29,7 @@ def test_damaged_database_is_moved_aside_and_refilled(cluster, make_origin, dama
             *(route(f"r{i}", f"h{i}.example.com", "web") for i in range(sized(40, 200))),
         ),
     )
-    node = cluster[2]
+    node = cluster[1]
     node.stop()
     path = _database(node)
     with open(path, "r+b") as file:
