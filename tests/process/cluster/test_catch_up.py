@@ -3,6 +3,7 @@
 import os
 import pathlib
 import shutil
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -14,7 +15,7 @@ from support.cluster import run_skeind, skeinctl
 from support.netns import private_network
 from support.pki import Pki
 from support.ports import free_port
-from support.wait import Hopeless, until
+from support.wait import SLOW, Hopeless, until
 
 SHORT_WAIT = ["--node.joinWait", "100ms"]
 ENDLESS_WAIT = ["--node.joinWait", "10m"]
@@ -164,8 +165,12 @@ def test_stale_nodes_wait_for_a_peer_with_more(make_cluster: Any, site: str) -> 
     current.api.apply(documents(*(route(f"r{i}", f"r{i}.test", "web") for i in range(100))), ack=None)
     current.api.apply(site, ack=None)
     gossip_filter.drop(*gossip_filter.rules(cluster, current, "tcp"))
+    join_wait = round(2 * SLOW)  # a node that hears from no peer within this time serves what it has
     for node in stale:
-        cluster.restart(node, extra=["--node.joinWait", "900ms"])
+        cluster.restart(node, extra=["--node.joinWait", f"{join_wait}s"])
+    for node in stale:
+        wait_closed(node, f"needs the writes of {current.name}")
+    time.sleep(join_wait)  # the nodes must stay closed after it
     for node in stale:
         wait_closed(node, f"needs the writes of {current.name}")
     gossip_filter.drop()
@@ -264,6 +269,7 @@ def test_a_waiting_node_gives_safe_advice_and_warns_of_writes(make_cluster):
     until(lambda: "first sync completed" in first.log(), "the empty nodes have synced")
     until(lambda: "restore a backup" in first.api.call("GET", "/readyz").text, "it gives advice")
     assert "in sync with the cluster" not in first.log()
-    response = second.api.apply(documents(route("early", "early.test", "web")), ack=None).json()
+    response = until(lambda: second.api.apply(route("early", "early.test", "web"), ack=None),
+                     "the second node has synced too, and accepts a write").json()
     assert any("has not caught up" in warning for warning in response["warnings"])
     assert not second.api.is_ready()

@@ -95,8 +95,7 @@ def test_a_write_waits_for_a_suspect(cluster):
     try:
         until(lambda: state_of(first, "r3") == "suspect", "r3 is suspected", 30)
         for ack in ("2", "majority", "all"):
-            answer = first.api.call("PUT", f"/v1/namespaces/{ack}x?ack={ack}",
-                                    {"kind": "Namespace", "metadata": {"name": f"{ack}x"}}, timeout=30)
+            answer = first.api.put("namespaces", f"{ack}x", {}, ack=ack)
             assert answer.status == 201 and answer.json()["wait"]["confirmed"], answer.text
         assert state_of(first, "r3") == "dead", "all of them had it"
     finally:

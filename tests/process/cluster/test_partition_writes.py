@@ -95,7 +95,7 @@ def test_an_unchanged_write_in_a_healthy_cluster_writes_nothing(shared, unique):
         response = node.api.apply(documents(*objects), query, ack=None).json()
         assert [item["action"] for item in response["items"]] == ["unchanged"] * 2
         assert response.get("wait") == ({"confirmed": True} if query else None) and "warnings" not in response
-    node.api.call("DELETE", node.api.path("routes", f"{name}-absent") + "?ack=all", expect=404)
+    node.api.delete("routes", f"{name}-absent", expect=404)
     assert state() == before
 
 
@@ -105,7 +105,7 @@ def test_acknowledged_reverts_on_a_cut_off_node_win(make_private_cluster, size):
     main, lone = cluster[0], cluster[size - 1]
     names = ["put", "patch", "apply", "partly", "rollback", "cli", "wait"]
     apply_everywhere(cluster, backend("web", A, B), labeled(web("pruned")), *map(web, names))
-    lone.api.call("POST", f"/v1/nodes/{main.name}/undrain?ack=all", {}, expect=(200, 201))
+    lone.api.write("POST", f"/v1/nodes/{main.name}/undrain", {}, expect=(200, 201))
     gossip_filter.split(cluster, [lone])
 
     main.api.apply(documents(listed("web", {A: 1, C: 100}), *(web(name, f"bad.{name}.test") for name in names),

@@ -208,8 +208,7 @@ def test_what_all_confirmed_is_on_every_disk(make_cluster):
     """The other node is killed at once, and has the write when it is alone."""
     one, two = cluster = make_cluster(2).start()
     for name in ("first", "second", "third"):
-        one.api.call("PUT", f"/v1/namespaces/{name}?wait=all",
-                     {"kind": "Namespace", "metadata": {"name": name}, "spec": {}}, expect=201)  # 202: not all
+        one.api.write("PUT", f"/v1/namespaces/{name}?wait=all", {}, expect=201)  # 202: not all
         two.kill()
         one.kill()
         two.start(join=[one.gossip_address], extra=["--node.joinWait", "200ms"]).wait_ready()

@@ -11,7 +11,7 @@ from support.api import backend, route, tcp_route
 from support.origin import Origin
 from support.ports import free_port
 from support.site import Site
-from support.wait import until
+from support.wait import SLOW, until
 
 CLOSED = {"allowFrom": ["10.0.0.0/8"]}
 ONE_SLOT = {"limits": {"connectionsPerEndpoint": 1, "queue": 8, "queueTimeout": "60s"}}
@@ -130,7 +130,7 @@ def test_a_protected_host_below_a_wildcard(app, stars):
 
 
 def test_a_retry(app):
-    retries = {"attempts": 2, "backoff": "1s"}
+    retries = {"attempts": 2, "backoff": f"{round(2 * SLOW)}s"}  # the apply must end within it
     app.site.apply(backend(app.name, f"127.0.0.1:{free_port()}"), app.route(retries=retries))
     before = app.site.api.metric("skein_retries_total")
     request = app.get()
@@ -143,7 +143,7 @@ def test_a_retry(app):
 def test_a_request_that_waits_for_its_auth_service(app, use):
     spec = {"target": {}, "fallback": {"to": "missing", "fallback": {"backend": app.name}},
             "mirror": {"to": "auth", "mirrors": [{"backend": app.name}]}}[use]
-    spec["auth"] = {"forward": {"backend": "auth"}}
+    spec["auth"] = {"forward": {"backend": "auth", "timeout": "1m"}}
     app.site.apply(backend("auth", app.old.address), backend(app.name, f"127.0.0.1:{free_port()}"), app.route(**spec))
     request = app.hold()
     app.replace(app.route(**spec, **CLOSED))

@@ -15,7 +15,7 @@ from net.lab import GOSSIP_PORT, Lab
 from support.cluster import BIN
 from support.netns import named_network
 from support.upgrade import Generations, start_installed
-from support.wait import until
+from support.wait import SLOW, until
 
 RATE = 100
 DAILY = {"requests": 3, "window": "1d"}
@@ -35,14 +35,14 @@ def test_restarted_and_new_nodes_get_the_buckets_from_their_peers(make_cluster):
     cluster = make_cluster(3, workers=1)
     first, restarted, new = cluster
     first.start().wait_ready().api.apply(limited("daily", DAILY))
-    # A request changes its bucket, so each attempt uses another key.
+    # A request changes its bucket, so each attempt uses another key. Each wait makes at most 41 attempts.
     assert all(status(first, key) == 200 for key in range(150) for _ in range(3))
     keys = iter(range(150))
-    for node in (restarted, restarted, new):
+    for turn, node in enumerate((restarted, restarted, new)):
         node.end()
         cluster.restart(node).wait_ready()
-        until(lambda node=node: status(node, next(keys)) == 429, f"{node.name} knows the buckets", 5, 0.4)
-        assert status(node, "unused") == 200
+        until(lambda node=node: status(node, next(keys)) == 429, f"{node.name} knows the buckets", 10, SLOW / 4)
+        assert status(node, f"unused-{turn}") == 200
 
 
 def test_an_upgrade_in_place_keeps_the_buckets(make_cluster):

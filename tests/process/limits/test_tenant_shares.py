@@ -15,6 +15,7 @@ from support.ports import free_port
 from support.proxy_driver import get
 from support.size import sized
 from support.tenants import tenant_headers
+from support.threads import stopped
 from support.wait import until
 
 
@@ -138,11 +139,14 @@ def test_all_waiting_writes_end(edge):
 
 def test_a_revocation_overtakes_pipelined_requests(edge):
     hog = tenant_headers(edge.node, "hog")
-    wire = ask(edge, head("/openapi.json", hog, "HEAD") * 300)
-    assert wire.response("HEAD")[0] == 200
-    edge.node.api.call("DELETE", "/v1/tokens/hog", expect=200)
+    wire, admin = (ask(edge, head("/v1/totals", user)) for user in (hog, {}))
+    assert wire.response()[0] == admin.response()[0] == 200
+    with stopped(edge.node.process):
+        wire.send(head("/openapi.json", hog, "HEAD") * 300)
+        admin.send(head("/v1/tokens/hog", {}, "DELETE"))
+    assert admin.response()[0] == 200
     with contextlib.suppress(ConnectionError, EOFError):
-        assert any(wire.response("HEAD")[0] == 401 for _ in range(299))
+        assert any(wire.response("HEAD")[0] == 401 for _ in range(300))
 
 
 @pytest.mark.parametrize("kind", ["http", "http2", "tcp"])
@@ -188,7 +192,7 @@ def test_a_namespace_alone_keeps_its_requests(tmp_path):
     with Edge(tmp_path, "--listen.maxConnections", "20") as edge:
         edge.handlers["/hang"] = hang
         apply(edge.node, tcp_route("raw", free_port(), "web"))
-        edge.serve("b.test", timeouts={"request": "2s"})
+        apply(edge.node, route("b", "b.test", "web", timeouts={"request": "2s"}))
         wires = [send(edge, head("/hang", {}, host="b.test"), f"127.0.1.{i}") for i in range(1, 23)]
         assert {wire.response()[0] for wire in wires[:20]} == {504}
 

@@ -190,17 +190,17 @@ def test_notes_count_between_nodes_only(made):
 
 
 def test_who_is_no_node_is_refused(made):
-    _, owner, origin = pair(made, client_header_ms=3000)
+    _, owner, origin = pair(made, client_header_ms=int(2000 + 1000 * SLOW))
     request = b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n"
     plain = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c" + bytes(12)
     good = owner.header()
     starts = {
+        "time": [owner.header(off=-31000), owner.header(off=39000)],  # first, because the second becomes valid
         "header": [request, plain + request, good[:-1] + bytes([good[-1] ^ 2]) + b"\n", good[:30],
                    b"PROXY TCP4 192.0.2.7 198.51.100.1 1 2\r\n" + request],
         "proof": [owner.header(key="another"), owner.header(to="127.0.0.1:1"),
                   good[:-1] + bytes([good[-1] ^ 1]), good[:-40] + b"x" + good[-39:],
                   owner.header(kind=2)[:16] + bytes(4) + owner.header(kind=2)[20:]],
-        "time": [owner.header(off=-31000), owner.header(off=39000)],
         "port": [owner.header(kind=3, destination="198.51.100.1:9")],
     }
     starts["proof"].append(starts["header"].pop(2))

@@ -14,7 +14,7 @@ import pytest
 
 from net.lab import GOSSIP_PORT, Lab, permitted
 from support import h2, netns
-from support.api import backend, route, tcp_route
+from support.api import ACK_SECONDS, backend, route, tcp_route
 from support.cluster import BIN
 from support.proxy_driver import OK, Script, Wire, get
 from support.wait import SLOW, until
@@ -58,7 +58,8 @@ class ForwardingLab:
 
     def apply(self, *objects):
         for item in objects:
-            status, body = self.front.call("POST", "/v1/apply?ack=all", item, timeout=20 * SLOW)
+            status, body = self.front.call("POST", f"/v1/apply?ack=all&ackTimeout={ACK_SECONDS}s", item,
+                                           timeout=ACK_SECONDS + 20 * SLOW)
             assert status == 200, body
 
     def configure(self, settings):
