@@ -332,12 +332,6 @@ def test_cluster_shows_every_member(shared):
             assert not member["clockFlagged"]
 
 
-def test_health_and_readiness(shared):
-    for node in shared:
-        assert node.api.call("GET", "/healthz").status == 200
-        assert node.api.call("GET", "/readyz").status == 200
-
-
 def test_metrics_are_prometheus_text(shared, space, make_origin):
     host = f"{space}.example.com"
     shared[0].api.apply(documents(

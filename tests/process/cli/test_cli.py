@@ -118,18 +118,6 @@ def test_export_is_taken_back(shared, space, tmp_path):
     assert "created" not in out and "configured" not in out
 
 
-def test_faults_are_printed_with_their_place(shared, tmp_path):
-    manifest = tmp_path / "bad.yaml"
-    manifest.write_text(
-        "kind: Route\nmetadata: {name: bad}\n"
-        "spec: {host: bad.example.com, to: [{backend: a}, {backend: b, weight: 300}]}\n"
-    )
-    result = shared[0].ctl("apply", "-f", str(manifest))
-    assert result.returncode == 1
-    assert "spec.to[1].weight: 300 is above 256" in result.stderr, result.stderr
-    assert result.stdout == ""
-
-
 def test_what_does_not_serve_is_said_at_once(shared, space):
     """A mistyped backend, a host that is taken, a backend that is still needed."""
     node = shared[0]

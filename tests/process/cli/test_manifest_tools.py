@@ -61,7 +61,7 @@ def test_errors_have_the_line_of_their_field(shared, tmp_path):
     file.write_text(BAD)
     for command, target in ("apply", file), ("apply", file.parent), ("validate", file.parent):
         result = shared[0].ctl(command, "-f", str(target))
-        assert result.returncode == 1
+        assert (result.returncode, result.stdout) == (1, "")
         for path, (line, message) in ERRORS.items():
             error = re.escape(f"Route default/tools: {path}: {message}")
             assert re.search(rf"a\.yaml:{line}: .*{error}", result.stderr)

@@ -308,7 +308,7 @@ def test_backups_keep_their_order(option, weights):
     result = translate(f"listen one\n bind :81\n {option}\n server a 192.0.2.1:1 check\n"
                        " server b 192.0.2.9:1 backup\n"
                        " server c 192.0.2.3:1 backup weight 0\n server d 192.0.2.4:1 backup weight 9\n")
-    assert result.returncode == 0 and "this backup has no check" in result.stderr
+    assert result.returncode == 0 and ":5: note: this backup has no check" in result.stderr
     [spec] = [item["spec"] for item in json.loads(result.stdout) if item["kind"] == "Backend"]
     assert [endpoint["weight"] for endpoint in spec["endpoints"]] == weights
     assert spec.get("orderedBackups", False) == (not option)

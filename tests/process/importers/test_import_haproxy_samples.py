@@ -142,12 +142,6 @@ def test_the_request_line_needs_a_frontend_that_stores_it(site):
         assert result.returncode == 1 and "add option httplog" in result.stderr
 
 
-def test_a_backup_without_a_check_has_a_note():
-    result = translate("listen a\n bind :81\n server a 192.0.2.1:1 check\n server b 192.0.2.2:1 backup\n"
-                       " server c 192.0.2.3:1 backup\n")
-    assert result.returncode == 0 and ":4: note: this backup has no check" in result.stderr
-
-
 @pytest.mark.parametrize("lines, cause", [
     ("option forwarded by", "option forwarded"),
     ("option forwarded\n use_backend web if { path /x }", "option forwarded"),
