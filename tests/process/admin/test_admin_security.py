@@ -26,14 +26,11 @@ def _tls_arguments(chain, key, ca=None, role=None):
 
 
 def _wait_ready(node):
-    until(lambda: node.is_running() and skeinctl(
-        "cluster", "-o", "json", server=f"unix://{node.socket}").returncode == 0 and
-        _phase(node) == "ready", f"{node.name} is ready")
+    def is_ready():
+        shown = skeinctl("cluster", "-o", "json", server=f"unix://{node.socket}")
+        return shown.returncode == 0 and json.loads(shown.stdout)["ready"]
 
-
-def _phase(node):
-    found = json.loads(skeinctl("cluster", "-o", "json", server=f"unix://{node.socket}").stdout)
-    return "ready" if found["ready"] else "not"
+    until(is_ready, f"{node.name} is ready")
 
 
 @pytest.fixture(scope="module")

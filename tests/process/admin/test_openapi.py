@@ -23,8 +23,13 @@ ALONE = ["--node.joinWait", "100ms"]
 DAYS_91 = {"SKEIN_TEST_CLOCK_OFFSET_MS": str(91 * 24 * 3600 * 1000)}
 
 
-def test_every_operation_has_schemas(shared):
-    contract = Contract(shared[0].api)
+@pytest.fixture(scope="module")
+def api(module_site):
+    return module_site(size=1).api
+
+
+def test_every_operation_has_schemas(api):
+    contract = Contract(api)
     schemas = list(contract.document["components"]["schemas"].values())
     for operation in contract.operations.values():
         schemas += [parameter["schema"] for parameter in operation["parameters"]]
@@ -35,12 +40,12 @@ def test_every_operation_has_schemas(shared):
         Draft202012Validator.check_schema(schema)
     messages = re.findall(r"^message (\w+)", Path(TOP, "proto/objects.proto").read_text(), re.M)
     assert not set(messages) & set(yaml.safe_load(Path(TOP, "admin/server/openapi.yaml").read_text())["schemas"])
-    kinds = [kind["kind"] for kind in shared[0].api.call("GET", "/v1").json()["kinds"]]
+    kinds = [kind["kind"] for kind in api.call("GET", "/v1").json()["kinds"]]
     assert not set(messages) & {*(f"{name}Patch" for name in messages), *(f"{kind}List" for kind in kinds)}
 
 
-def test_every_operation_suits_client_generators(shared):
-    contract = Contract(shared[0].api)
+def test_every_operation_suits_client_generators(api):
+    contract = Contract(api)
     ids = [operation["operationId"] for operation in contract.operations.values()]
     assert len(set(ids)) == len(ids) and all(re.fullmatch(r"[a-z][A-Za-z]+", name) for name in ids)
     assert {"listPolicies", "listTcpRoutesInNamespace", "getAddressList", "putSettings", "patchRoute"} <= set(ids)
@@ -59,8 +64,8 @@ def test_every_operation_suits_client_generators(shared):
         assert all(parameter["description"] for parameter in operation["parameters"])
 
 
-def test_a_patch_takes_any_fields_and_null(shared):
-    schemas = Contract(shared[0].api).document["components"]["schemas"]
+def test_a_patch_takes_any_fields_and_null(api):
+    schemas = Contract(api).document["components"]["schemas"]
     patches = [name for name in schemas if name.endswith("Patch")]
     assert {"RoutePatch", "RouteTlsPatch", "SettingsSpecPatch"} <= set(patches)
     for name in patches:
@@ -92,14 +97,14 @@ def test_every_operation_declares_its_errors(make_cluster):
     assert seen >= {400, 401, 403, 404, 412, 415, 422}
 
 
-def test_every_property_is_described(shared):
+def test_every_property_is_described(api):
     properties = []
 
     def collect(schema):
         properties.extend(schema.get("properties", {}).items())
         return schema
 
-    schemas = json.loads(shared[0].api.call("GET", "/openapi.json").text, object_hook=collect)["components"]["schemas"]
+    schemas = json.loads(api.call("GET", "/openapi.json").text, object_hook=collect)["components"]["schemas"]
     assert len(properties) > 1200
     assert [name for name, schema in properties if not schema.get("description", "").endswith(".")] == []
     spec = schemas["RouteSpec"]["properties"]
@@ -108,9 +113,9 @@ def test_every_property_is_described(shared):
     assert (spec["aliases"]["maxItems"], spec["aliases"]["x-since"]) == (100, "0.3")
 
 
-def test_manual_lists_every_operation(shared):
+def test_manual_lists_every_operation(api):
     page = Path(TOP, "docs/reference/api.md").read_text()
-    for row in shared[0].api.call("GET", "/v1").json()["endpoints"]:
+    for row in api.call("GET", "/v1").json()["endpoints"]:
         section = page.partition(f"### Role: {row['role']}\n")[2].partition("\n#")[0]
         assert f"- `{row['method']} {row['path']}`: {row['doc']}\n" in section
 

@@ -12,6 +12,7 @@ from support.browser import Browser
 from support.client import send_raw
 from support.identity import captures, logged, settings, unique_path
 from support.ports import free_port
+from support.site import LONG_TIMEOUTS
 from support.x509 import issue
 
 ORIGIN = "https://app.test"
@@ -23,13 +24,20 @@ METHODS = {
 }
 
 
+@pytest.fixture(name="pair", scope="module")
+def fixture_pair(module_site):
+    return module_site()
+
+
 @pytest.fixture(name="nodes")
-def fixture_nodes(make_site):
-    cluster = make_site()
-    with Server() as cluster.web:
-        cluster.web.responses["/auth"] = (200, [("X-Access-Token", "t"), ("X-Email", "a@b"), ("X-User", "ann")], "")
-        apply(cluster, backend("web", cluster.web.address), backend("service", cluster.web.address))
-        yield cluster
+def fixture_nodes(pair):
+    """Each test gets a new endpoint, no routes and the initial Settings."""
+    with Server() as pair.web:
+        pair.web.responses["/auth"] = (200, [("X-Access-Token", "t"), ("X-Email", "a@b"), ("X-User", "ann")], "")
+        apply(pair, backend("web", pair.web.address), backend("service", pair.web.address))
+        yield pair
+    pair.api.apply(pair.api.list("routes"), "?delete")
+    pair.api.put("settings", "default", {"timeouts": LONG_TIMEOUTS})
 
 
 @pytest.mark.parametrize("method", METHODS)
@@ -120,13 +128,15 @@ def test_a_deleted_header_does_not_return_as_a_trailer(nodes):
     assert nodes.web.next("/p")["trailers"] == "x-sum: 1"
 
 
-def test_trailers_are_filtered_when_a_non_owner_serves_on_demand(nodes):
-    apply(nodes, site("a", METHODS["basic"][0]))
+def test_trailers_are_filtered_when_a_non_owner_serves_on_demand(make_site):
+    nodes = make_site()
+    web = nodes.enter_context(Server())
+    apply(nodes, backend("web", web.address), site("a", METHODS["basic"][0]))
     nodes[0].kill()
     send_raw(nodes[1].http_port, (f"POST /p HTTP/1.1\r\nHost: a\r\nAuthorization: {login()['Authorization']}\r\n"
                                   "Connection: close\r\nTransfer-Encoding: chunked\r\n\r\n"
                                   "0\r\nX-User: forged\r\nX-Sum: 1\r\n\r\n").encode())
-    assert nodes.web.next("/p")["trailers"] == "x-sum: 1"
+    assert web.next("/p")["trailers"] == "x-sum: 1"
 
 
 def test_the_service_may_replace_authorization(nodes):

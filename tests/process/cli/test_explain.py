@@ -141,8 +141,8 @@ def test_a_refusing_non_owner_refuses_every_path(nodes):
         set_mode("Forward")
 
 
-def test_a_fallback_with_http2_is_explained(shared, unique):
-    node = shared[0]
+def test_a_fallback_with_http2_is_explained(nodes, unique):
+    node = nodes[0]
     node.api.apply(documents(backend(unique, "127.0.0.1:9", protocol="Http2"), backend(f"{unique}-0"),
                              route(unique, f"{unique}.test", to=[{"backend": f"{unique}-0", "weight": 0}],
                                    fallback={"backend": unique})))

@@ -51,8 +51,9 @@ def schema():
     return document
 
 
-def test_errors_have_the_line_of_their_field(shared, tmp_path):
-    errors = shared[0].api.apply(BAD, expect=422).json()["errors"]
+def test_errors_have_the_line_of_their_field(make_cluster, tmp_path):
+    node = make_cluster(1, workers=1).start()[0]
+    errors = node.api.apply(BAD, expect=422).json()["errors"]
     assert {error["path"].split(": ")[1]: error["line"] for error in errors} == {
         path: line for path, (line, _) in ERRORS.items()}
 
@@ -60,7 +61,7 @@ def test_errors_have_the_line_of_their_field(shared, tmp_path):
     file = tmp_path / "m/a.yaml"
     file.write_text(BAD)
     for command, target in ("apply", file), ("apply", file.parent), ("validate", file.parent):
-        result = shared[0].ctl(command, "-f", str(target))
+        result = node.ctl(command, "-f", str(target))
         assert (result.returncode, result.stdout) == (1, "")
         for path, (line, message) in ERRORS.items():
             error = re.escape(f"Route default/tools: {path}: {message}")
@@ -71,15 +72,15 @@ def test_errors_have_the_line_of_their_field(shared, tmp_path):
     for value in documents, {"items": [None, *documents]}, documents[1]:
         text = json.dumps(value, indent="\t")
         line = text[:text.index('"10%"')].count("\n") + 1
-        errors = shared[0].api.apply(text, expect=422).json()["errors"]
+        errors = node.api.apply(text, expect=422).json()["errors"]
         assert [error["line"] for error in errors if error["path"].endswith("to[1].weight")] == [line]
         assert f"-:{line}: Route default/tools: spec.to[1].weight" in validate(text).stderr
-    put = shared[0].api.call("PUT", "/v1/namespaces/default/routes/tools", text, expect=422)
+    put = node.api.call("PUT", "/v1/namespaces/default/routes/tools", text, expect=422)
     assert line in [error["line"] for error in put.json()["errors"]]
 
     late = "kind: Certificate\nmetadata: {name: tools}\n\nspec:\n  chain: |\n    " + Path(
         Pki(tmp_path).leaf("a.test").cert).read_text().replace("\n", "\n    ")
-    assert [error["line"] for error in shared[0].api.apply(late, expect=422).json()["errors"]] == [4]
+    assert [error["line"] for error in node.api.apply(late, expect=422).json()["errors"]] == [4]
 
 
 def test_errors_suggest_what_was_meant():

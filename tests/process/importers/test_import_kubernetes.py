@@ -15,9 +15,17 @@ from support.size import sized
 from support.wait import until
 
 
+@pytest.fixture(scope="module")
+def running(module_site):
+    return module_site(IngressSite)
+
+
 @pytest.fixture
-def site(make_site):
-    return make_site(IngressSite)
+def site(running):
+    """Deletes the objects of the test when it ends."""
+    yield running
+    items = running.api.call("GET", "/v1/export", expect=200).json()["items"]
+    running.api.apply([item for item in items if item["kind"] != "Settings"], "?delete")
 
 
 def test_openshift_routes(site):

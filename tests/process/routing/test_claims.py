@@ -3,6 +3,7 @@
 import pytest
 
 from support.api import documents, route, tcp_route
+from support.cluster import Cluster
 from support.ports import free_port
 from support.wait import until
 
@@ -10,9 +11,18 @@ HOST = "shop.example.test"
 EDGE = {"termination": "Edge"}
 
 
+@pytest.fixture(scope="module")
+def running(tmp_path_factory):
+    cluster = Cluster(tmp_path_factory.mktemp("claims"), 1, workers=1).start()
+    yield cluster[0]
+    cluster.stop()
+
+
 @pytest.fixture
-def node(make_cluster):
-    return make_cluster(1, workers=1).start()[0]
+def node(running):
+    """Deletes the objects of the test when it ends."""
+    yield running
+    running.api.apply(export(running), "?delete")
 
 
 def site(namespace, host=HOST, name="web", labels=None, **spec):
