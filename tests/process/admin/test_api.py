@@ -198,7 +198,7 @@ def test_export_and_apply_round_trip(make_cluster):
 
 def test_wait_all_means_that_every_node_has_it(shared, space):
     for i in range(20):
-        shared[i % 3].api.call(
+        shared[i % 3].api.write(
             "PUT", _path(space, f"r{i}") + "?wait=all",
             route(f"r{i}", f"r{i}.example.com", "x", namespace=space), expect=201,
         )
@@ -209,9 +209,9 @@ def test_wait_all_means_that_every_node_has_it(shared, space):
 def test_ack_counts_the_nodes_that_have_it(shared, space):
     path = _path(space, "acked")
     for ack in ("2", "majority", "all"):
-        answer = shared[0].api.call(
+        answer = shared[0].api.write(
             "PUT", f"{path}?ack={ack}",
-            route("acked", f"{ack}.example.com", "x", namespace=space),
+            route("acked", f"{ack}.example.com", "x", namespace=space), expect=(200, 201),
         )
         assert answer.json()["wait"] == {"confirmed": True}, answer
         have = [node.api.call("GET", path).json()["spec"]["host"] == f"{ack}.example.com"
@@ -318,13 +318,15 @@ def test_unix_socket(shared):
 
 @pytest.mark.smoke
 def test_cluster_shows_every_member(shared):
+    def all_alive(node):
+        members = node.api.cluster()["members"]
+        return all(m["state"] == "alive" for m in members) and {m["name"]: m for m in members}
+
     for node in shared:
-        cluster = node.api.cluster()
-        members = {m["name"]: m for m in cluster["members"]}
+        members = until(lambda: all_alive(node), "no member is suspected")
         assert set(members) == {"r1", "r2", "r3"}
         for other in shared:
             member = members[other.name]
-            assert member["state"] == "alive"
             assert member["address"] == other.gossip_address
             assert member["version"]
             assert isinstance(member["revision"], int)

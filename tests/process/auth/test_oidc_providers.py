@@ -11,7 +11,7 @@ from support.echo import ok
 from support.oidc import as_json, query_of
 from support.oidc_host import ProtectedHost
 from support.site import LONG_TIMEOUTS
-from support.wait import until
+from support.wait import SLOW, until
 
 pytestmark = pytest.mark.xdist_group("oidc_providers")
 DISCOVERY = "/.well-known/openid-configuration"
@@ -77,7 +77,7 @@ def test_a_refresh_replaces_claims_except_those_about_the_sign_in(site):
 def test_an_id_token_and_its_claims_end_when_no_refresh_replaces_it(site):
     site.serve(site.route(require=OTP), site.route("token", {"path": "/token"}, idTokenHeader="X-Id"),
                site.route("staff", {"path": "/staff"}, require=STAFF))
-    expiry = time.time() + 2
+    expiry = time.time() + 1 + SLOW  # the sign-in must end before that
     site.provider.claims = {"groups": ["staff"], "amr": ["otp"], "exp": expiry}
     ann = signed_in(site)
     site.provider.fields = {"id_token": None}

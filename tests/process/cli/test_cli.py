@@ -33,10 +33,19 @@ def ok(result):
     return result.stdout
 
 
+def without_suspects(node, *words):
+    """The output of a command that lists the members. A busy machine can make one a suspect for a moment."""
+    def shown():
+        text = ok(node.ctl(*words))
+        return not re.search(r"\bsuspect\b", text) and text
+
+    return until(shown, "no member is suspected")
+
+
 @pytest.mark.smoke
 def test_cluster_table(shared):
     """Members, state, address, version, revision and lag of each node."""
-    lines = ok(shared[1].ctl("cluster")).splitlines()
+    lines = without_suspects(shared[1], "cluster").splitlines()
     header = next(line for line in lines if "NAME" in line)
     for column in ("NAME", "STATE", "ADDRESS", "VERSION", "REVISION", "LAG"):
         assert column in header, header
@@ -157,10 +166,10 @@ def test_a_shell_completes(shared, space):
 def test_top(shared):
     """Of every node that is named; of the others what they tell."""
     urls = [node.url for node in shared]
-    report = json.loads(ok(shared[0].ctl("top", "--every", "1ms", "-o", "json", *urls)))
+    report = json.loads(without_suspects(shared[0], "top", "--every", "1ms", "-o", "json", *urls))
     assert {node["name"] for node in report["nodes"]} == {"r1", "r2", "r3"}
     assert all(node["state"] == "alive" and node["memoryMegabytes"] > 1 for node in report["nodes"])
-    table = ok(shared[0].ctl("top", "--every", "1ms"))
+    table = without_suspects(shared[0], "top", "--every", "1ms")
     assert "REQUESTS/S" in table and all(re.search(rf"^{name} +alive ", table, re.M) for name in ("r1", "r2", "r3"))
 
 

@@ -175,6 +175,7 @@ def test_explain_and_the_log_name_the_remedy(node, pki, tmp_path):
         for name, (_, status, _) in cases.items():
             assert get(node.http_port, f"{name}.test").status == status, name
         for name, (_, _, remedy) in cases.items():
+            get(node.http_port, f"{name}.test")  # a node may report the first failure for only ten seconds
             for host in (f"{name}.test", f"probed-{name}.test"):
                 until(lambda: remedy in node.ctl("explain", f"http://{host}/").stdout, f"{host} is explained", 20)
             until(lambda: [line for line in node.access_log.read_text().splitlines()

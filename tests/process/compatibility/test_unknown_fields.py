@@ -298,7 +298,7 @@ def test_a_conflict_restores_unknown_fields(make_cluster, monkeypatch):
     start(first, [second.gossip_address])
     cluster.wait_ready()
     conflict = until(lambda: first.api.list("conflicts"), "the conflict is recorded", 30)[0]
-    first.api.call("POST", f"/v1/conflicts/{conflict['id']}/restore?ack=all", expect=200)
+    first.api.write("POST", f"/v1/conflicts/{conflict['id']}/restore")
     assert second.api.get("routes", "site")["unknownFields"] == ["field 99 of spec"]
 
 

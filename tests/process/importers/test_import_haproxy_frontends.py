@@ -13,6 +13,7 @@ from support.cluster import skeinctl
 from support.import_site import TLS, ImportSite, bound, translate
 from support.ports import free_port
 from support.real_proxies import HAPROXY
+from support.wait import SLOW
 from support.x509 import issue
 
 TIMEOUTS = " timeout connect 20s\n timeout client 1m\n timeout server 1m\n"
@@ -121,7 +122,7 @@ def test_the_default_of_an_sni_map_must_also_take_clients_without_a_name(tmp_pat
 
 
 def test_sni_frontends_forward_other_clients_and_merge_loops(site):
-    text = f"""{TCP}frontend sni\n bind @0\n{INSPECT.replace("20s", "2s")}
+    text = f"""{TCP}frontend sni\n bind @0\n{INSPECT.replace("20s", f"{1 + SLOW:.0f}s")}
         use_backend secure if {{ req.ssl_sni b.test }}
         default_backend plain
     frontend outer\n bind @1\n{INSPECT}

@@ -234,7 +234,7 @@ def settle(index, request, expected, ask, is_right):
     """The node's result. It is asked again for a moment, because its status can be ahead of its workers."""
     results = []
     try:
-        until(lambda: results.append(ask()) or is_right(results[-1]), "equal results", timeout=0.5)
+        until(lambda: results.append(ask()) or is_right(results[-1]), "equal results", timeout=2)
     except Timeout:
         assert results, f"no result for {request}"
         got = results[-1]

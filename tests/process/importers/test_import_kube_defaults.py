@@ -10,7 +10,7 @@ from support.api import documents, route
 from support.cluster import skeinctl
 from support.import_kube import (GATEWAY, IngressSite, config, http_route, http_rule, ingress, openshift, pods, run,
                                  service, specs)
-from support.wait import until
+from support.wait import SLOW, until
 
 LONGEST = "24d"
 
@@ -60,7 +60,7 @@ def test_a_quiet_two_way_stream_outlasts_the_client_timeout_of_settings(site):
               *pods("chat", int(server.address.rpartition(":")[2])))
     site.apply(route("own", "own", "chat-80"))
     with grpc_peers.open_channel(site, "chat") as first, grpc_peers.open_channel(site, "own") as second:
-        site.apply({"kind": "Settings", "metadata": {"name": "default"}, "spec": {"timeouts": {"client": "500ms"}}})
+        site.api.put("settings", "default", {"timeouts": {"client": f"{SLOW:g}s"}})
         with grpc_peers.chat(first) as (call, outgoing):
             silence = queue.Queue()
             try:

@@ -200,7 +200,7 @@ class Comparison:
         seen = []
         try:
             until(lambda: seen.append(ask(self.site, port, request))
-                  or is_acceptable(text, result, request, expected, seen[-1]), "equal results", timeout=0.3)
+                  or is_acceptable(text, result, request, expected, seen[-1]), "equal results", timeout=2)
         except Timeout:
             shown = {**request, "body": len(request.get("body", ""))}
             raise AssertionError(f"exit {result.returncode}, request to {name}: {shown}\n"

@@ -107,19 +107,19 @@ def test_precedence(space):
     optional = {**MTLS, "policy": "Optional"}
     space.site.apply(
         space.policy(fields("all", allowFrom=["10.0.0.0/8"],
-                            timeouts={"connect": "1s", "server": "1s", "client": "9s"},
+                            timeouts={"connect": "1m", "server": "1m", "client": "9m"},
                             tls={"termination": "Edge", "acme": True, "clientAuth": optional},
                             auth={"forward": {"backend": "web"}, "exempt": ["127.0.0.0/8"]}), "a-all"),
-        space.policy(fields("label", allowFrom=["127.0.0.0/8"], timeouts={"connect": "2s", "server": "8s"}), "b-label",
+        space.policy(fields("label", allowFrom=["127.0.0.0/8"], timeouts={"connect": "2m", "server": "8m"}), "b-label",
                      selector="x"),
-        space.policy({"timeouts": {"connect": "3s"}}, "c-host", hosts=[space.host]),
-        space.policy({"timeouts": {"connect": "4s"}}, "d-host", hosts=["*"]),
+        space.policy({"timeouts": {"connect": "3m"}}, "c-host", hosts=[space.host]),
+        space.policy({"timeouts": {"connect": "4m"}}, "d-host", hosts=["*"]),
         space.route(labels={"x": "y"}, **fields("itself", **USERS),
                     tls={"termination": "Edge", "insecure": "Allow", "certificate": "own"}))
     status = space.get()["status"]
     effective = status["effective"]
     assert [name.split("/")[1] for name in status["policies"]] == ["c-host", "d-host", "b-label", "a-all"]
-    assert effective["timeouts"] == {"connect": "3s", "server": "8s", "client": "9s"}
+    assert effective["timeouts"] == {"connect": "3m", "server": "8m", "client": "9m"}
     assert effective["tls"] == {"termination": "Edge", "insecure": "Allow", "certificate": "own",
                                 "clientAuth": optional}
     assert (effective["auth"], effective["allowFrom"]) == ({"basic": {}}, ["127.0.0.0/8"])
