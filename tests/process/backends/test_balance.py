@@ -714,6 +714,7 @@ def test_the_only_endpoint_is_not_raced(driver_of, black_hole):
     driver.rule("/", "b")
     driver.host()
     assert ask(driver)[0] == 504
+    assert series(driver, "skein_upstream_connect_failures_total", 'reason="timeout"') >= 1
     assert series(driver, "skein_backend_connects_raced_total") == 0
 
 

@@ -42,27 +42,6 @@ def dead_address():
     return f"127.0.0.1:{free_port()}"
 
 
-class BlackHole:
-    """An address whose accept queue is full: a connect to it neither succeeds nor fails."""
-
-    def __init__(self):
-        self.listener = socket.socket()
-        self.listener.bind(("127.0.0.1", 0))
-        self.listener.listen(0)
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        self.fill = []
-        for _ in range(4):
-            sock = socket.socket()
-            sock.setblocking(False)
-            sock.connect_ex(self.listener.getsockname())
-            self.fill.append(sock)
-
-    def close(self):
-        for sock in self.fill:
-            sock.close()
-        self.listener.close()
-
-
 # ---- no response, or another endpoint's ----
 
 
@@ -92,20 +71,6 @@ def test_all_refused_is_502_and_none_configured_503(driver_of):
     assert (status, fields["retry-after"]) == (503, "1")
     driver.backend("b", dead_address() + "*0", dead_address() + "!")
     assert get(wire)[0] == 503
-
-
-def test_connect_timeout_goes_to_another_endpoint(driver_of, origin_of):
-    hole = BlackHole()
-    origin = origin_of()
-    driver = driver_of(connect_ms=200)
-    driver.serve(hole.address, origin, balance="rr")
-    for _ in range(4):
-        assert get(dial(driver.port))[0] == 200
-    driver.backend("b", hole.address)
-    assert get(dial(driver.port))[0] == 504
-    series = driver.metrics()
-    assert series['skein_upstream_connect_failures_total{reason="timeout"}'] >= 1
-    hole.close()
 
 
 @pytest.mark.parametrize("retry_on, sent, requests", [(2, b"", 2), (1, b"", 1), (2, b"HTTP/1.1 200 OK\r\n", 1)],

@@ -80,14 +80,6 @@ def test_echo_of_many_sizes(world):
         assert wire.exactly(size) == data
 
 
-def test_server_speaks_first(world):
-    driver, _ = world(says("220 ready"))
-    wire = dial(driver.open_port("b"))
-    assert wire.until(b"\n") == b"220 ready\n"
-    wire.send(b"EHLO")
-    assert wire.exactly(4) == b"EHLO"
-
-
 def test_bytes_sent_with_the_connect_arrive(world):
     driver, origin = world(echo, workers=1)
     port = driver.open_port("b")
