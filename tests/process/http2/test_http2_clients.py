@@ -28,6 +28,12 @@ def fixture_edge(tmp_path):
         yield edge
 
 
+@pytest.fixture(name="shared_edge", scope="module")
+def fixture_shared_edge(tmp_path_factory):
+    with Edge(tmp_path_factory.mktemp("edge")) as edge:
+        yield edge
+
+
 @pytest.mark.parametrize("event", ["data", "abort"])
 def test_stream_error_in_the_same_turn_as_an_endpoint_event(edge, event):
     """Sending the response flushes the pending reset, which closes the stream. A leak aborts the node at exit."""
@@ -173,9 +179,9 @@ EARLY = {
 
 
 @pytest.mark.parametrize("case", EARLY)
-def test_end_stream_waits_until_the_upload_ends_or_pauses(edge, case):
-    edge.handlers["/early"] = lambda wire, _: (wire.send(EARLY[case]), wire.rest())
-    peer, body = edge.http2(), b"" if case == "empty" else b"no"
+def test_end_stream_waits_until_the_upload_ends_or_pauses(shared_edge, case):
+    shared_edge.handlers["/early"] = lambda wire, _: (wire.send(EARLY[case]), wire.rest())
+    peer, body = shared_edge.http2(), b"" if case == "empty" else b"no"
     for ends_upload in (True, False):
         began = time.monotonic()
         stream = peer.open("/early", "POST", end=False)
@@ -203,10 +209,10 @@ def test_a_grpc_call_ends_with_its_response(edge):
 @pytest.mark.parametrize("response, timeout", [
     (EARLY["success"], "1s"), (EARLY["length"], "1m"), (EARLY["trailers"].replace("422", "200"), "1m"),
 ], ids=["before-the-reset", "error", "duplex"])
-def test_an_endless_upload_gets_end_stream(edge, response, timeout):
-    edge.handlers["/early"] = lambda wire, _: (wire.send(response), wire.rest())
-    edge.serve("endless.test", timeouts={"client": timeout})
-    peer = edge.http2()
+def test_an_endless_upload_gets_end_stream(shared_edge, response, timeout):
+    shared_edge.handlers["/early"] = lambda wire, _: (wire.send(response), wire.rest())
+    shared_edge.serve("endless.test", timeouts={"client": timeout})
+    peer = shared_edge.http2()
     stream = peer.open("/early", "POST", "endless.test", end=False)
 
     def is_over():
@@ -218,9 +224,9 @@ def test_an_endless_upload_gets_end_stream(edge, response, timeout):
     assert peer.answer(stream)[2] == b"no"
 
 
-def test_discarding_a_request_body_has_a_deadline(edge):
-    edge.serve("small.test", limits={"bodyBytes": 1000}, timeouts={"client": "1s"})
-    peer = edge.http2()
+def test_discarding_a_request_body_has_a_deadline(shared_edge):
+    shared_edge.serve("small.test", limits={"bodyBytes": 1000}, timeouts={"client": "1s"})
+    peer = shared_edge.http2()
     stream = peer.open(method="POST", host="small.test", end=False)
     peer.write(stream, bytes(2000), end=False)
     assert peer.answer(stream)[0] == 413

@@ -7,9 +7,10 @@ from support.api import route
 from support.x509 import DAY, TlsSite, crl, edge, issue
 
 
-@pytest.fixture(name="site")
-def fixture_site(make_site):
-    return make_site(TlsSite)
+@pytest.fixture(name="site", scope="module")
+def fixture_site(module_site):
+    """Each test replaces the route. A test that changes anything else makes its own site."""
+    return module_site(TlsSite)
 
 
 def mtls(ca, **auth):
@@ -76,14 +77,16 @@ def test_aliases_of_the_nodes_headers_are_dropped(site, version):
         assert [name for name, text in site.received().items() if "forged" in text] == ["x_custom"]
 
 
-def test_p521_with_tls_12(site):
+def test_p521_with_tls_12(make_site):
+    site = make_site(TlsSite)
     key = ec.generate_private_key(ec.SECP521R1())
     site.apply(issue("a.example.test", site.root, key=key).document(), mtls(site.root.pem))
     assert site.curl("--tls-max", "1.2", client=issue("ann", site.root, key=key)) == 200
 
 
 @pytest.mark.parametrize("source", ("route", "older route", "settings", "nowhere"))
-def test_the_cache_shares_nothing_between_certificates(site, source):
+def test_the_cache_shares_nothing_between_certificates(make_site, source):
+    site = make_site(TlsSite)
     auth = {"policy": "Required", "ca": site.root.pem}
     cached = route("cached", "a.example.test", "b", tls={"termination": "Edge"}, cache={"defaultTtl": "10m"})
     older = edge(clientAuth=auth) if source in ("route", "older route") else edge()

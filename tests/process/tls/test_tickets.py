@@ -38,8 +38,8 @@ def seal_alike(nodes):
 
 
 @pytest.mark.smoke
-def test_one_key_for_all_and_nothing_secret_is_shown(cluster):
-    nodes = list(cluster.nodes)
+def test_one_key_for_all_and_nothing_secret_is_shown(shared):
+    nodes = list(shared.nodes)
     until(lambda: agree(nodes), "all have the first key", 15)
     # Nodes that start at once may each make a first key: all open tickets of any, and seal with one.
     found = keys(nodes[0])
@@ -123,8 +123,8 @@ def test_rotation_by_time_a_stopped_node_and_a_restart_of_all(cluster):
     assert {name for name, _ in before} & {name for name, _ in names(nodes[0])}
 
 
-def test_off(cluster):
-    nodes = list(cluster.nodes)
+def test_off(make_cluster):
+    nodes = make_cluster(2).start().nodes
     until(lambda: agree(nodes), "all have the first key", 15)
     nodes[0].api.put("settings", "default", {"tls": {"tickets": {"enabled": False}}})
     until(lambda: nodes[1].api.call("POST", "/v1/tickets/rotate").status == 409, "it is off", 10)

@@ -14,6 +14,7 @@ from cryptography import x509
 from support import releases
 from support.api import apply, backend, documents, route
 from support.future import https, https_port, start
+from support.origin import Origin
 from support.pki import TlsScript
 from support.size import sized
 from support.tls_peers import FIRST, FOREIGN, ROOT, SECOND, SERVER, VARIABLES, key_file, nginx
@@ -77,10 +78,10 @@ class Client:
             if response.status == 200 else None
 
 
-@pytest.fixture(name="nodes")
-def fixture_nodes(make_site: Any, make_origin: Any) -> Any:
-    cluster = make_site()
-    cluster.origin = make_origin("web")
+@pytest.fixture(name="nodes", scope="module")
+def fixture_nodes(module_site: Any) -> Any:
+    cluster = module_site()
+    cluster.origin = cluster.closing(Origin("web"))
     apply(cluster, backend("web", cluster.origin.address), SERVER.document())
     return cluster
 
