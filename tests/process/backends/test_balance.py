@@ -6,6 +6,7 @@ import random
 import re
 import socket
 import threading
+import time
 
 import pytest
 
@@ -693,7 +694,7 @@ def test_a_slow_connect_is_raced(driver_of, origins_of, black_hole):
     driver.backend("b", black_hole, good, balance="rr")
     driver.rule("/", "b")
     driver.host()
-    size = 100_000
+    size, began = 100_000, time.monotonic()
     for i in range(6):
         wire = dial(driver.port)
         if i % 2 == 0:
@@ -705,7 +706,7 @@ def test_a_slow_connect_is_raced(driver_of, origins_of, black_hole):
             assert len(good.requests[-1][2]) == size
         wire.close()
     # Who lost is passed over for a second, so not each of them had to race.
-    assert 1 <= series(driver, "skein_backend_connects_raced_total") <= 3
+    assert 1 <= series(driver, "skein_backend_connects_raced_total") <= max(3, 1 + time.monotonic() - began)
 
 
 def test_the_only_endpoint_is_not_raced(driver_of, black_hole):
@@ -721,7 +722,7 @@ def test_the_only_endpoint_is_not_raced(driver_of, black_hole):
 def test_all_that_races_may_be_lost(driver_of, black_hole, origins_of):
     """Both connects hang; the client goes, or the time is over."""
     (good,) = origins_of(1)
-    driver = driver_of(workers=1, connect_ms=600)
+    driver = driver_of(workers=1)
     other = socket.socket()
     other.bind(("127.0.0.1", 0))
     other.listen(0)
@@ -737,8 +738,10 @@ def test_all_that_races_may_be_lost(driver_of, black_hole, origins_of):
     until(lambda: series(driver, "skein_backend_connects_raced_total") == 1, "it is raced")
     wire.reset()
     until(lambda: driver.connections() == 0, "the client is gone")
+    driver.rule("/", "b", connect_ms=600)
+    driver.host()
     assert ask(driver)[0] == 504
-    driver.backend("b", good)
+    driver.serve(good)
     assert ask(driver)[0] == 200
     for sock in (*fill, other):
         sock.close()

@@ -379,6 +379,7 @@ def test_old_process_of_an_upgrade_stops_using_its_cache(make_cluster):
             wire.send(response(state.body, FRESH))
 
     node = upgrade.start_installed(make_cluster(1, workers=1)[0])
+    node.api.put("settings", "default", {"timeouts": {"clientHeader": "5m"}})
     with contextlib.ExitStack() as stack:
         host = add_route(node, stack.enter_context(contextlib.closing(Script(serve))).address)
         fill([node], host, "/")

@@ -9,7 +9,7 @@ from support import h2
 from support.api import backend, documents, route
 from support.failing_endpoints import every_way, refusing, response, results
 from support.proxy_driver import dial
-from support.wait import until
+from support.wait import SLOW, until
 
 from support.failing_endpoints import fixture_name, fixture_serve  # noqa: F401
 
@@ -76,7 +76,8 @@ def test_the_page_replaces_an_error_of_the_node(site, name, serve, pages, status
     site.apply(backend("silent", silent.address))
     addresses = {"refusing": [refusing()], "none": [], "silent": [silent.address], "open": [main.address]}
     publish(site, name, addresses[endpoint], [pages.address], [status], {"localOnly": True}, **spec)
-    for got, headers, body in every_way(site, name, method="POST", body=b"body"):
+    upload = None if status == 504 else b"body"  # a body that misses the request timeout gets 408
+    for got, headers, body in every_way(site, name, method="POST", body=upload):
         assert (got, body) == (status, b"page %d" % status)
         assert ("www-authenticate" in headers) == (status == 401)
     assert main.requests == []
@@ -150,7 +151,7 @@ def test_a_late_decision_does_not_revive_a_failed_request(site, name, serve):
     main = serve()
     site.apply(backend(f"{name}-auth", serve(allow).address))
     publish(site, name, [main.address], [serve(page).address], [503],
-            auth={"forward": {"backend": f"{name}-auth", "timeout": "500ms"}})
+            auth={"forward": {"backend": f"{name}-auth", "timeout": f"{500 * SLOW:.0f}ms"}})
     assert site.owner.get(name).body == b"page" and main.accepted == 0
 
 

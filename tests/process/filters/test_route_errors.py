@@ -11,7 +11,7 @@ from support.wait import until
 
 from support.failing_endpoints import fixture_name, fixture_serve  # noqa: F401
 
-PROBE = {"type": "Http", "path": "/health", "interval": "100ms", "rise": 1, "fall": 1}
+PROBE = {"type": "Http", "path": "/health", "interval": "100ms", "timeout": "30s", "rise": 1, "fall": 1}
 
 
 def explain(node, host):

@@ -19,7 +19,7 @@ from support.non_owner import ForwardedDriver
 from support.proxy_driver import OK, Script, Wire, dial, quiet_for
 from support.segments import Queues, sockets_of
 from support.threads import wait_idle
-from support.wait import until
+from support.wait import SLOW, until
 
 BODY = bytes(range(256)) * 120  # the kernel takes it in one write, and a narrow client does not
 REQUEST = b"GET / HTTP/1.1\r\nHost: a.test\r\n"
@@ -151,13 +151,16 @@ def test_a_stalled_client_is_logged_as_a_timeout(tmp_path, kind):
 
 def test_a_client_has_time_to_read_a_grown_receive_buffer(world):
     """After 32 MiB, a silence may last 4.6 timeouts."""
-    driver, _ = world(answer=response(bytes(120 << 20)), client_ms=1000)
+    timeout_s = 0.5 * max(SLOW, 2)
+    driver, _ = world(answer=response(bytes(120 << 20)), client_ms=int(timeout_s * 1000))
     wire = dial(driver.port)
     wire.send(REQUEST + b"\r\n")
     count = 0
     while count < 34 << 20:
-        count += len(wire.sock.recv(1 << 20))
-    quiet_for(2.5)
+        data = wire.sock.recv(1 << 20)
+        assert data, "the node has closed the connection"
+        count += len(data)
+    quiet_for(2.5 * timeout_s)
     assert driver.connections() == 1
     until(lambda: driver.connections() == 0, "a client that never reads again is cut")
 
@@ -173,15 +176,15 @@ def test_pings_do_not_keep_a_stalled_stream_open(world):
 @pytest.mark.parametrize("limit", ["stream", "connection"])
 def test_an_http2_client_has_time_to_read_its_window(world, limit):
     """A window of 2.7 MB is worth six timeouts."""
-    window = 2_700_000
-    driver, _ = world(answer=response(bytes(3 * window)), client_ms=700)
+    window, timeout_s = 2_700_000, 0.4 * max(SLOW, 2)
+    driver, _ = world(answer=response(bytes(3 * window)), client_ms=int(timeout_s * 1000))
     peer = h2.dial(driver.port, window=window if limit == "stream" else 1 << 30)
     peer.send(h2.window_update(0, (1 << 30 if limit == "stream" else window) - peer.credit))
     peer.credit = 1 << 30  # so that it sends no further update
     stream = peer.open()
     stream.held = True
     peer.until(lambda: len(stream.body) == window)
-    quiet_for(1.6)
+    quiet_for(2.3 * timeout_s)
     peer.ping()
     assert stream.reset is None
     assert until(lambda: peer.ping() or stream.reset, "a client that never reads is cut") == h2.CANCEL

@@ -263,7 +263,7 @@ PARTS = [0, 1, pytest.param(2, marks=pytest.mark.long), pytest.param(3, marks=py
 @pytest.mark.parametrize("options", [{}, POLICIES], ids=["plain", "policies"])
 @pytest.mark.parametrize("part", PARTS)
 def test_requests_in_segments(world, queues, show, part, options):
-    driver, recorder = world(origin=Recorder(answer_request), serve=False, workers=1, **LIMITS)
+    driver, recorder = world(origin=Recorder(answer_request), serve=False, workers=1, client_fin_ms=300_000, **LIMITS)
     driver.serve(recorder, **options)
     runs = 0
     for case in REQUESTS[part::4]:

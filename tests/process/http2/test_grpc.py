@@ -161,7 +161,8 @@ def test_the_status_is_logged_and_counted(site, own):
                          ids=["server", "service-tls"])
 def test_health_checks(site, own, tls, service, message):
     server = own(Server(site.leaf if tls else None))
-    check = {"type": "Grpc", "interval": "100ms", "rise": 1, "fall": 1, **({"service": service} if service else {})}
+    check = {"type": "Grpc", "interval": "100ms", "timeout": "30s", "rise": 1, "fall": 1,
+             **({"service": service} if service else {})}
     host = site.serve(server.address, healthCheck=check, **({"tls": site.tls} if tls else {}))
     site.wait_available(host, 0)
     for response, available in ((b"\x08\1", 1), (b"\x08\2", 0), (b"\x08\1\x10\7", 1), (b"", 0)):

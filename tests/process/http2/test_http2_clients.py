@@ -16,6 +16,7 @@ from support.proxy_driver import OK, quiet_for
 from support.wait import SLOW, until
 
 FLOODS = 'skein_http2_faults_total{reason="flood"}'
+SHORT_TIMEOUT = f"{500 * max(SLOW, 2):.0f}ms"
 
 
 @pytest.fixture(name="edge")
@@ -207,7 +208,7 @@ def test_a_grpc_call_ends_with_its_response(edge):
 
 
 @pytest.mark.parametrize("response, timeout", [
-    (EARLY["success"], "1s"), (EARLY["length"], "1m"), (EARLY["trailers"].replace("422", "200"), "1m"),
+    (EARLY["success"], SHORT_TIMEOUT), (EARLY["length"], "1m"), (EARLY["trailers"].replace("422", "200"), "1m"),
 ], ids=["before-the-reset", "error", "duplex"])
 def test_an_endless_upload_gets_end_stream(shared_edge, response, timeout):
     shared_edge.handlers["/early"] = lambda wire, _: (wire.send(response), wire.rest())
@@ -225,7 +226,7 @@ def test_an_endless_upload_gets_end_stream(shared_edge, response, timeout):
 
 
 def test_discarding_a_request_body_has_a_deadline(shared_edge):
-    shared_edge.serve("small.test", limits={"bodyBytes": 1000}, timeouts={"client": "1s"})
+    shared_edge.serve("small.test", limits={"bodyBytes": 1000}, timeouts={"client": SHORT_TIMEOUT})
     peer = shared_edge.http2()
     stream = peer.open(method="POST", host="small.test", end=False)
     peer.write(stream, bytes(2000), end=False)

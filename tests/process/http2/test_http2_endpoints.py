@@ -118,7 +118,7 @@ def test_no_post_fails_while_nginx_rotates_connections(site, nginx, tmp_path):
 
 
 def test_http_probes_use_http2(site, nginx):
-    check = {"type": "Http", "interval": "100ms", "rise": 1, "fall": 1}
+    check = {"type": "Http", "interval": "100ms", "timeout": "30s", "rise": 1, "fall": 1}
     host = site.serve()
     for change, available in (({"body": "HTTP/1"}, 0), ({"body": "HTTP/2"}, 1), ({"path": "/missing"}, 0), ({}, 1)):
         site.set_backend(host, nginx[1], tls=site.tls, healthCheck={**check, **change})

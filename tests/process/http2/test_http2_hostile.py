@@ -367,7 +367,7 @@ def test_silence_has_an_end(node, said, request):
         node.cmd(f"set client_header_ms {milliseconds}")
         node.cmd("apply")
 
-    set_header_timeout(1000)
+    set_header_timeout(int(500 * max(SLOW, 2)))
     request.addfinalizer(lambda: set_header_timeout(HEADER_TIMEOUT_MS))
     peer = node.dial(greet=False)
     words = {

@@ -131,7 +131,8 @@ def test_retry_for_forged_clients_that_close_at_once(start, own):
 
 
 def test_unfinished_handshakes_expire(start, own):
-    driver, _ = start(tls="handshakes=8 inspect=300", client_header_ms=300)
+    limit = int(500 * SLOW)
+    driver, _ = start(tls=f"handshakes=8 inspect={limit}", client_header_ms=limit)
     for _ in range(4):
         forged = quic.Connection(driver.https_port, deaf=True)
         forged.wait(lambda: forged.bytes_received)
@@ -381,8 +382,9 @@ def test_connections_wake_up_after_their_memory_was_packed(start, own):
 def test_timeouts_of_streams_and_connections(start, own):
     limit = int(500 * max(SLOW, 2))
     driver, _ = start(client_ms=limit, client_header_ms=limit, keepalive_ms=limit, server_ms=2 * limit)
-    silent, cut, peer = (own(h3.connect(driver)) for _ in range(3))
+    silent, peer = own(h3.connect(driver)), own(h3.connect(driver))
     slow, bodiless = peer.open("/wait"), peer.open(method="POST", end=False)
+    cut = own(h3.connect(driver))
     head = cut.send(None, h3.frame(h3.HEADERS, b"\0\0", length=9))
     assert peer.answer(bodiless)[0] == 408 and peer.answer(slow)[0] == 504
     assert peer.end() == h3.NO_ERROR and peer.goaway == 8

@@ -385,7 +385,7 @@ def test_an_endpoint_that_does_not_answer_is_given_up(origins):
         filler.setblocking(False)
         filler.connect_ex(hole.getsockname())
         fillers.append(filler)
-    driver = Driver(connect_ms=200)
+    driver = Driver(connect_ms=int(500 * SLOW))
     driver.backend("b", f"127.0.0.1:{hole.getsockname()[1]}*256", f"{good.address}*1")
     port = driver.open_port("b")
     assert who(port) == "good"
@@ -396,7 +396,7 @@ def test_an_endpoint_that_does_not_answer_is_given_up(origins):
 
 def test_bytes_of_the_client_survive_a_failed_connect(origins):
     good = origins(echo)[0]
-    driver = Driver(workers=1, connect_ms=300)
+    driver = Driver(workers=1, connect_ms=int(500 * SLOW))
     hole = socket.socket()
     hole.bind(("127.0.0.1", 0))
     hole.listen(0)

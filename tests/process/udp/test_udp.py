@@ -14,7 +14,7 @@ from support.cluster import SKEIND, Cluster
 from support.netns import private_network
 from support.ports import free_port
 from support.udp import DNS_ANSWER, DNS_NAME, Client, Server, dig, dnsmasq, dropped, udp_backend
-from support.wait import until
+from support.wait import SLOW, until
 
 UDP_SEGMENT = 103
 
@@ -127,7 +127,8 @@ def test_only_the_endpoint_reaches_the_client_until_the_flow_is_idle(site):
     record, = site.records(1)
     assert (record["bytesIn"], record["bytesOut"], record.get("end")) == (5, 11, None)
     assert record["client"] == "%s:%d" % client.getsockname()
-    client.ask_until(b"second", b"second")
+    site.route()
+    assert client.ask(b"second") == b"second"
 
 
 def test_the_number_of_responses_ends_a_flow(site):
@@ -259,7 +260,7 @@ def probe(site, source="127.8.0.1"):
     """The responses to one request on a new flow."""
     with Client(site.node.tcp_host, site.port, source) as client:
         client.send(b"")
-        return client.take(0.05)
+        return client.take(0.05 * SLOW)
 
 
 @pytest.mark.parametrize("spec", [{}, {"passiveCheck": {"failures": 1, "eject": "10m"}}], ids=["avoided", "ejected"])
@@ -275,6 +276,7 @@ def test_traffic_finds_the_silent_endpoint_that_recovers(site, spec):
     until(lambda: silences(site) >= 42, "the silence is noticed")  # a trial is not counted
     assert min(len(first.received), len(second.received)) > 5
 
+    site.route(responses=1)  # a response that is merely late must not count as silence
     second.mute = True
     until(lambda: probe(site) == [b"1"], "the first endpoint is found")
     before = len(first.received)
