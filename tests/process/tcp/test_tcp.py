@@ -278,19 +278,13 @@ def test_silence_ends_a_connection(world):
 
 
 def test_half_closed_connections_end_sooner(world):
-    gone = []
-
-    def wait(wire, _):
-        wire.rest()
-        gone.append(is_reset(wire))
-        wire.sock.recv(1)
-
-    driver, origin = world(wait, client_fin_ms=200)
+    held = []  # the endpoint never closes, so only the timeout can end the connection
+    driver, _ = world(lambda wire, _: held.append(wire.sock.dup()), client_fin_ms=200)
     wire = dial(driver.open_port("b"))
     wire.sock.shutdown(socket.SHUT_WR)
     assert wire.rest() == b""
     until(lambda: driver.connections() == 0, "it is over")
-    origin.stop_listening()
+    until(lambda: held, "the endpoint has accepted")[0].close()
 
 
 def test_an_end_after_a_long_silence_restarts_the_clock(world):
