@@ -735,12 +735,14 @@ def test_all_that_races_may_be_lost(driver_of, black_hole, origins_of):
     driver.host()
     wire = dial(driver.port)
     wire.send("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
-    until(lambda: series(driver, "skein_backend_connects_raced_total") == 1, "it is raced")
+    until(lambda: [value for name, value in driver.metrics().items()
+                   if name.startswith("skein_endpoint_in_flight")] == [1, 1], "it is raced")
     wire.reset()
     until(lambda: driver.connections() == 0, "the client is gone")
     driver.rule("/", "b", connect_ms=600)
     driver.host()
     assert ask(driver)[0] == 504
+    assert series(driver, "skein_backend_connects_raced_total") >= 1
     driver.serve(good)
     assert ask(driver)[0] == 200
     for sock in (*fill, other):
