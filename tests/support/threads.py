@@ -11,6 +11,7 @@ from pathlib import Path
 from support.wait import SLOW, until
 
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
+PTRACE_SYSCALL = 24
 EPOLL_WAITS = {"232", "281", "22", "441"}  # system call numbers of x86-64 and arm64
 
 
@@ -76,3 +77,15 @@ def frozen_thread(thread):
         yield
     finally:
         libc.ptrace(PTRACE_DETACH, thread, None, None)
+
+
+def step_loop(thread):
+    """Within frozen_thread: lets the thread run until it next begins or ends a wait for events."""
+    libc, pending = ctypes.CDLL(None, use_errno=True), 0
+    while True:
+        assert libc.ptrace(PTRACE_SYSCALL, thread, None, ctypes.c_long(pending)) == 0, os.strerror(ctypes.get_errno())
+        status = os.waitpid(thread, WAIT_ALL)[1]
+        assert os.WIFSTOPPED(status), "the thread has ended"
+        pending = 0 if os.WSTOPSIG(status) == signal.SIGTRAP else os.WSTOPSIG(status)
+        if not pending and Path(f"/proc/{thread}/syscall").read_text().split()[0] in EPOLL_WAITS:
+            return
