@@ -83,7 +83,8 @@ class Load:
     a client that finds its idle connection closed before a byte of an answer came sends the request
     again, once, on a new connection to the next port, as browsers and balancers do (RFC 9112 9.3.1:
     the GET is idempotent); that is counted in `repeated`. Everything else that is not an expected
-    answer is kept in `lost`.
+    answer is kept in `lost`. A stopping node may close a connection that has been idle for a second,
+    so a repetition after such a stall of the client does not count.
     """
 
     def __init__(self, ports, host, path="/", clients=4, expect=None, pause=0.0, failover=False,
@@ -125,9 +126,9 @@ class Load:
         return Answer(response.status, response.headers, response.read())
 
     def _run(self, turn):
-        connection = None
+        connection, start = None, time.monotonic()
         while not self._stop.is_set():
-            start = time.monotonic()
+            previous, start = start, time.monotonic()
             failure = None
             for attempt in range(1 + len(self.ports) if self.failover else 1):
                 used = connection is not None
@@ -154,7 +155,7 @@ class Load:
                         continue
                     if idle_closed:
                         with self._lock:
-                            self.repeated += 1
+                            self.repeated += time.monotonic() - previous < 1
                         continue
                     break
             with self._lock:
