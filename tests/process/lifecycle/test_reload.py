@@ -59,7 +59,6 @@ def test_reload_reports_changes_and_errors(make_cluster, tmp_path):
 
 
 @pytest.mark.timing
-@pytest.mark.scale
 def test_systemctl_reload_fails_until_the_named_command_has_run(tmp_path):
     with private_network(), contextlib.closing(Systemd(tmp_path)) as systemd:
         systemd.wait_booted()

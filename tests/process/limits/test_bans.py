@@ -293,7 +293,6 @@ def fail2ban(folder, node):
             server.terminate()
 
 
-@pytest.mark.scale
 def test_the_fail2ban_recipe(site, tmp_path):
     guesser, victim, visitor = new_address(), new_address(), new_address()
     site.apply(site.routes(auth={"basic": {"users": "ann:{PLAIN}secret\n"}})[0])

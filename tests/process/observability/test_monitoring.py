@@ -111,7 +111,6 @@ def test_the_alert_rules_are_valid():
     promtool("check", "rules", Path(TOP, "deploy/monitoring/alerts.yaml"))
 
 
-@pytest.mark.scale
 def test_every_alert_fires_only_on_failure():
     cases = Path(TOP, "tests/fixtures/alert_cases.yaml")
     assert set(re.findall(r'alertname="(\w+)"', cases.read_text())) == {rule["alert"] for rule in RULES}
