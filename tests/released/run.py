@@ -2,7 +2,8 @@
 """Runs the process tests of the latest release, unchanged, against the binaries in SKEIN_BIN.
 
 The tests get the manual and the support code of their own release. Only those that differences.txt lists may fail.
-With SKEIN_LONG=1, their long tests run too. Options such as -k go to pytest.
+With SKEIN_LONG=1, their long tests run too, which need every earlier release built (support/releases.py).
+Options such as -k go to pytest.
 """
 
 import os
