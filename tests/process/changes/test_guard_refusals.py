@@ -14,6 +14,7 @@ from support.grpc_peers import Server
 from support.guards import Repeater, ended, guarded, warm
 from support.pki import Pki
 from support.ports import free_port
+from support.x509 import crl, issue
 
 NOBODY = ["192.0.2.0/24"]
 
@@ -110,7 +111,7 @@ def test_access_rules_that_refuse_every_client_pass(make_cluster, make_origin, t
 
 def test_a_failing_change_stays_whole_if_it_adds_protection(make_cluster, make_origin):
     node, good = make_cluster(1, workers=1).start()[0], make_origin("good")
-    local = ["127.0.0.0/8"]
+    local, ca = ["127.0.0.0/8"], issue("ca")
 
     def auth(user):
         return {"basic": {"users": f"{user}:$2y$04${'a' * 21}.{'b' * 30}."}, "exempt": local}
@@ -118,14 +119,19 @@ def test_a_failing_change_stays_whole_if_it_adds_protection(make_cluster, make_o
     def web(name, **spec):
         return route(name, f"{name}.test", name, **spec)
 
+    def mtls(*revoked):
+        client_auth = {"policy": "Required", "ca": ca.pem, "crl": crl(ca, *revoked)}
+        return route("mtls", "mtls.test", "crl", tls={"termination": "Edge", "clientAuth": client_auth})
+
     changes = {"field": (web("field", allowFrom=local), "allowFrom"),
                "sibling": (route("admin", "sibling.test", "sibling", path="/admin", allowFrom=local), "allowFrom"),
                "methods": (route("put", "methods.test", "methods", path="/a", denyMethods=["PUT"]), "denyMethods"),
                "rate": (route("login", "rate.test", "rate", path="/a", rateLimits=[{"requests": 1}]), "rateLimits"),
+               "crl": (mtls(issue("eve", ca)), "crl would be an earlier one"),
                "revoked": (web("revoked", auth=auth("bob")), "earlier credentials")}
     names = [*changes, "asked"]
     node.api.apply([item for name in names for item in (backend(name, good.address), web(name))])
-    node.api.apply(web("revoked", auth=auth("ann")))
+    node.api.apply([web("revoked", auth=auth("ann")), mtls()])
     dead = f"127.0.0.1:{free_port()}"
     guards = {name: guarded(node, [backend(name, dead), item], "10m") for name, (item, _) in changes.items()}
     asked = node.ctl("apply", "-f", "-", "--guard", "10m", "--undo-protection", "--detach", "-o", "json",
