@@ -12,17 +12,18 @@ packages_demo=("${packages_build[@]}" nginx curl procps)
 packages_build+=(g++ libjemalloc-dev libmodsecurity-dev modsecurity-crs) # only for skein-waf
 packages_deb=(dpkg-dev)
 packages_test=(libcmocka-dev python3-pytest python3-pytest-xdist python3 git curl nginx procps valgrind strace
-    iproute2 nftables nghttp2-client python3-hpack openssl chromium clang-format python3-yaml python3-cryptography
+    iproute2 nftables nghttp2-client python3-hpack openssl chromium python3-yaml python3-cryptography
     haproxy libnginx-mod-stream libfaketime dnsmasq-base python3-grpcio python3-websockets systemd)
 packages_test+=(llhttp groff-base) # package_llhttp resolves the first
 packages_test+=(python3-jsonschema promtool) # package_promtool resolves the second
 packages_test+=(apache2-utils python3-jwt)
 packages_test+=(libnginx-mod-http-modsecurity)
 packages_test+=(pebble knot knot-dnsutils unbound tinyproxy-bin)
-packages_test+=(lexicon pdns-server pdns-backend-sqlite3)
-packages_test+=(python3-protobuf npm fail2ban ansible-core)
+packages_test+=(pdns-server pdns-backend-sqlite3)
+packages_test+=(python3-protobuf nodejs fail2ban)
 packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-identity) # the last three for aioquic
-packages_gate=(ccache clang clang-tidy shellcheck flake8 mypy eslint node-typescript)
+packages_gate=(ccache clang clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript)
+packages_ci=(npm ansible-core lexicon)
 packages_long=(libclang-rt-dev testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
 packages_long+=(postgresql bird2)
 packages_long+=(libcjose-dev) # to build 0.2
@@ -36,8 +37,8 @@ package_installed() {
         package_installed libllhttp-dev || package_installed node-llhttp
         return
     fi
-    if [ "$1" = promtool ] || [ "$1" = npm ]; then # other builds of Node.js include npm
-        command -v "$1" >/dev/null
+    if [ "$1" = promtool ] || [ "$1" = npm ] || [ "$1" = nodejs ]; then # any build of these will do
+        command -v "${1/nodejs/node}" >/dev/null
         return
     fi
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]

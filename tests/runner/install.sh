@@ -26,11 +26,10 @@ node_modules() {
 
 names=("${packages_build[@]}" "${packages_test[@]}")
 [ "$mode" = quick ] || names+=("${packages_gate[@]}")
+[ "$mode" = quick ] || [ "$mode" = merge ] || names+=("${packages_ci[@]}")
 [ "$mode" != long ] || names+=("${packages_long[@]}")
 packages_need "${names[@]}" || exit
 
-node_modules oidc-provider oidc-provider@8.8.1 || exit # version 9 needs a newer Node.js than Debian 12 has
-node_modules http-cache-tests http-cache-tests@0.4.5 || exit
 conda otlp opentelemetry-proto=1.45.1 --no-deps || exit
 if package_installed python3-aioquic || apt-cache policy python3-aioquic 2>/dev/null | grep 'Candidate: [0-9]'; then
     packages_need python3-aioquic || exit
@@ -42,6 +41,8 @@ fi
 [ -n "${SKEIN_KUBE_BIN:-}" ] || conda kubernetes kubernetes-server kubernetes-client kubernetes-helm etcd || exit
 [ "$mode" != merge ] || exit 0
 
+node_modules oidc-provider oidc-provider@8.8.1 || exit # version 9 needs a newer Node.js than Debian 12 has
+node_modules http-cache-tests http-cache-tests@0.4.5 || exit
 # Later versions of swagger-typescript-api fail on Node.js 18. --before keeps its dependencies from changing.
 node_modules openapi-clients typescript@5.8.3 openapi-typescript@7.13.0 openapi-fetch@0.17.0 \
     swagger-typescript-api@13.0.28 --before 2026-03-01 || exit

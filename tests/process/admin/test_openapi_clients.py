@@ -13,7 +13,7 @@ from support.wait import SLOW
 MODULES = Path(TOP, "build/openapi-clients/node_modules")
 SOURCES = Path(__file__).with_name("clients")
 pytestmark = [pytest.mark.scale,
-              pytest.mark.skipif(not MODULES.exists(), reason="tests/run.sh installs the client generators")]
+              pytest.mark.skipif(not MODULES.exists(), reason="tests/run.sh --ci installs the client generators")]
 
 VALIDATE = """
 const {createConfig, lintFromString} = require("@redocly/openapi-core");

@@ -19,7 +19,7 @@ from support.wait import Timeout, until
 
 MODULE = os.path.join(TOP, "build/oidc-provider/node_modules/oidc-provider/lib/index.js")
 pytestmark = [pytest.mark.scale, pytest.mark.xdist_group("oidc_browser"),
-              pytest.mark.skipif(not os.path.exists(MODULE), reason="tests/run.sh installs oidc-provider")]
+              pytest.mark.skipif(not os.path.exists(MODULE), reason="tests/run.sh --ci installs oidc-provider")]
 
 
 @pytest.fixture(scope="module")

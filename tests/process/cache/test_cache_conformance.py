@@ -22,7 +22,7 @@ PAGE = TOP / "docs/reference/cache-conformance.md"
 TOTALS = {"required": 157, "optimal": 86}
 
 pytestmark = [pytest.mark.scale,
-              pytest.mark.skipif(not PACKAGE.exists(), reason="tests/run.sh installs http-cache-tests")]
+              pytest.mark.skipif(not PACKAGE.exists(), reason="tests/run.sh --ci installs http-cache-tests")]
 
 
 def verdicts(*arguments):
