@@ -103,10 +103,16 @@ def downs(cluster):
             if "endpoint is down" in line]
 
 
-def wait_calm(cluster):
+@pytest.fixture
+def reconnected_afterwards(cluster, field):
+    """A node trusts itself again before all its checks pass. Its last Down votes must not reach the next test."""
+    yield
+    field.away = set()
     until(lambda: all(metric(node, "skein_health_degraded") == 0 and
                       metric(node, "skein_health_alarm") == 0 for node in cluster.running()),
           "everybody is trusted", 20)
+    until(lambda: all(observer.get("health") == "Up" for node in cluster.running() for origin in field.origins
+                      for observer in health(node, origin)["observers"]), "every vote is Up", 20)
 
 
 def test_three_nodes_look_and_say_so(cluster, field):
@@ -125,6 +131,7 @@ def test_three_nodes_look_and_say_so(cluster, field):
     until(lambda: metric(cluster[0], 'skein_health_observers{state="trusted"}') == 3, "all are trusted")
 
 
+@pytest.mark.usefixtures("reconnected_afterwards")
 def test_one_checker_is_cut_off(cluster, field):
     before = len(downs(cluster))
     field.away = {cluster[0].process.pid}
@@ -136,10 +143,9 @@ def test_one_checker_is_cut_off(cluster, field):
     assert metric(cluster[2], "skein_health_alarm") == 0, "two are enough"
     observers = health(cluster[1], field.origins[0])["observers"]
     assert [o["node"] for o in observers if o.get("degraded")] == ["r1"], observers
-    field.away = set()
-    wait_calm(cluster)
 
 
+@pytest.mark.usefixtures("reconnected_afterwards")
 def test_two_checkers_are_cut_off(cluster, field):
     before = len(downs(cluster))
     field.away = {cluster[0].process.pid, cluster[1].process.pid}
@@ -150,8 +156,6 @@ def test_two_checkers_are_cut_off(cluster, field):
     assert downs(cluster)[before:] == []
     view = cluster[2].api.get("backends", "web", "s")["status"]
     assert any("too few nodes can be trusted" in text for text in view["warnings"]), view
-    field.away = set()
-    wait_calm(cluster)
 
 
 def test_own_failures_count_at_once(cluster, field):
