@@ -184,6 +184,10 @@ static void check_passive(struct faults *faults, const Skein__PassiveCheck *chec
     }
     check_absent(faults, "passiveCheck.statuses", !on_status && check->n_statuses != 0,
                  "unless \"on\" has Status");
+    for (size_t i = 0; check->consecutive && i < check->n_statuses; i++) {
+        check_absent(faults, "passiveCheck.consecutive", check->statuses[i] < 500,
+                     "with a status below 500, because such a response resets the count");
+    }
     if (check->max_eject != NULL && check->max_eject->ms < duration_ms(check->eject, 0)) {
         fault_field(faults, "passiveCheck.maxEject", "must not be shorter than eject");
     }

@@ -126,6 +126,11 @@ static bool has_failed_enough(const struct proxy_passive *passive, struct endpoi
                               uint64_t now_ms)
 {
     struct endpoint_faults *faults = &endpoint->faults;
+    if (passive->consecutive && !passive->probation) { /* `window` is when the count expires */
+        faults->now = now_ms < faults->window ? faults->now + 1 : 1;
+        faults->window = now_ms + passive->window_ms;
+        return faults->now >= passive->failures;
+    }
     if (!passive->probation) {
         return count_fault(faults, passive->window_ms, now_ms) >= passive->failures;
     }
@@ -175,13 +180,22 @@ static bool may_eject(const struct endpoint_set *set, const struct endpoint *end
            (uint64_t)(ejected + 1) * 100 <= (uint64_t)usable * percent_max;
 }
 
-/* Looks for successes only now, so that they cost nothing. */
+/* Looks for successes only now, so that they cost nothing. The latest one is then dated back, so
+ * that another one in the same millisecond is noticed too. */
 static void reset_after_success(struct endpoint *endpoint)
 {
     uint64_t good_ms = last_good_ms(endpoint);
-    if (good_ms != endpoint->faults.good_ms) {
-        endpoint->faults.good_ms = good_ms;
-        endpoint->faults.now = endpoint->faults.before = 0;
+    if (good_ms <= endpoint->faults.good_ms) {
+        return;
+    }
+    endpoint->faults.good_ms = good_ms - 1;
+    endpoint->faults.now = 0;
+    for (size_t i = 0; i < endpoint->slot_count; i++) {
+        struct endpoint_slot *slot = endpoint_slot_peek(endpoint, i);
+        uint64_t expected = good_ms;
+        if (slot != NULL) {
+            (void)atomic_compare_exchange_strong(&slot->good_ms, &expected, good_ms - 1);
+        }
     }
 }
 

@@ -126,6 +126,20 @@ static void probation_lasts_until_a_success(UNUSED void **state)
     assert_int_equal(fail_out(0, now_ms + 3), 3);
 }
 
+static void consecutive_failures_are_counted_exactly(UNUSED void **state)
+{
+    policy.passive.consecutive = true;
+    configure(4);
+    for (int i = 0; i < 5; i++) { /* all in one millisecond */
+        endpoint_note_good(entry(0), 0, NOW_MS);
+        backend_failed(backend, entry(0), NOW_MS);
+    }
+    assert_int_equal(fail_out(0, NOW_MS), 2);
+    backend_failed(backend, entry(1), NOW_MS - 1000); /* too old to count */
+    backend_failed(backend, entry(1), NOW_MS - 1);
+    assert_int_equal(fail_out(1, NOW_MS + 1), 2);
+}
+
 static void only_the_named_failures_count(UNUSED void **state)
 {
     configure(2);
@@ -239,6 +253,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_failures_within_the_window_eject, setup, teardown),
         cmocka_unit_test_setup_teardown(test_each_time_takes_longer, setup, teardown),
         cmocka_unit_test_setup_teardown(probation_lasts_until_a_success, setup, teardown),
+        cmocka_unit_test_setup_teardown(consecutive_failures_are_counted_exactly, setup, teardown),
         cmocka_unit_test_setup_teardown(only_the_named_failures_count, setup, teardown),
         cmocka_unit_test_setup_teardown(test_some_always_stay, setup, teardown),
         cmocka_unit_test_setup_teardown(test_panic_follows_events, setup, teardown),
