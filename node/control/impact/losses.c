@@ -470,8 +470,15 @@ void losses_from_ports(struct loss_list *list, const struct preview *before,
         FOR_EACH_PORT_ROUTE(at, after->routing, old->claims->ports, old->claims->is_udp)
         {
             struct finding finding = {list, old->object->kind, old->object->id, at->object, NULL};
-            if (tcp_route_succeeds(before->routing, old, after->routing, at) &&
-                !compare_across_namespaces(&finding, after, old->object)) {
+            if (!tcp_route_succeeds(before->routing, old, after->routing, at)) {
+                continue;
+            }
+            if (port_span_is_range(at->claims->ports) && losses_can_show(list, old->object)) {
+                losses_add(
+                    list, finding.kind, finding.id, WARNING_TRAFFIC,
+                    "traffic: open connections and flows end when a range takes over their port");
+            }
+            if (!compare_across_namespaces(&finding, after, old->object)) {
                 compare_access(&finding, after, old->object->message->spec,
                                at->object->message->spec);
             }

@@ -34,6 +34,7 @@ static void count_traffic(struct tcp *tcp)
         .failure = tcp->failure,
         .backend = tcp->backend,
         .endpoint = tcp->endpoint,
+        .endpoint_port = tcp->endpoint_port,
         .attempt = &tcp->attempt,
         .bytes_in = in,
         .bytes_out = out,

@@ -2,7 +2,33 @@
  * Records bytes as they move, and a connection or flow when it ends.
  */
 #include "node/proxy/tcp/tcp_account.h"
+#include "node/proxy/tcp/client_port.h"
 #include "node/tls/tls_hint.h"
+
+#include <errno.h>
+
+/* Whether an endpoint has ever responded on a port, for TCP and for UDP. */
+static _Atomic bool has_responded[2][UINT16_MAX + 1];
+
+/* With clientPorts, any client can choose a port without a service. That is no error of the route,
+ * or a port scan would make a guard undo a change. */
+static bool is_for_unused_port(struct worker *worker, const struct stream_traffic *traffic)
+{
+    _Atomic bool *is_used = &has_responded[traffic->udp_route][traffic->endpoint_port];
+    if (LIKELY(*is_used)) {
+        return false;
+    }
+    if (traffic->bytes_out != 0) {
+        *is_used = true;
+        return false;
+    }
+    if (traffic->failure != REASON_CONNECT_FAILED || traffic->attempt->error != ECONNREFUSED ||
+        traffic->backend == NULL) {
+        return false;
+    }
+    worker_online(worker);
+    return backend_keeps_port(traffic->backend);
+}
 
 static void record_flow(struct worker *worker, const struct tcp_rule *rule,
                         const struct stream_traffic *traffic)
@@ -34,7 +60,7 @@ void stream_account(struct worker *worker, const struct tcp_rule *rule,
                     const struct stream_traffic *traffic)
 {
     size_t idx = worker->io.idx;
-    if (tcp_rule_of(rule)->forward == NULL) {
+    if (tcp_rule_of(rule)->forward == NULL && !is_for_unused_port(worker, traffic)) {
         record_flow(worker, rule, traffic);
     }
     if (traffic->backend != NULL) {

@@ -12,6 +12,7 @@ struct stream_traffic {
     bool tcp_route; /* as in struct flow_source */
     bool udp_route;
     bool is_ended;
+    uint16_t endpoint_port;
     enum reason failure;
     struct backend *backend;   /* may be NULL */
     struct endpoint *endpoint; /* may be NULL */

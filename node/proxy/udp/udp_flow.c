@@ -32,6 +32,7 @@ static void count_traffic(struct udp_flow *flow, enum reason reason)
         .udp_route = true,
         .backend = flow->backend,
         .endpoint = flow->endpoint,
+        .endpoint_port = flow->endpoint_port,
         .attempt = &flow->attempt,
         .bytes_in = flow->bytes_in - flow->counted_in,
         .bytes_out = flow->bytes_out - flow->counted_out,

@@ -1,8 +1,8 @@
-"""A Shared address spreads all ports of a range."""
+"""All ports of a range follow a virtual address, and a Shared one spreads them."""
 
 import contextlib
 
-from net.shared import TUNNEL_PORT, SharedFleet
+from net.shared import TUNNEL_PORT, VIP, SharedFleet
 from net.tier import apply
 from support.api import tcp_route
 from support.cluster import BIN
@@ -26,3 +26,15 @@ def test_a_range_is_spread_and_survives_the_holder():
         holder.cut_power()
         fleet.await_sharing([other])
         assert fleet.broken_tunnels() == own
+
+
+def test_a_range_moves_with_an_ordinary_address():
+    with contextlib.closing(SharedFleet(BIN)) as fleet:
+        fleet.begin(2, "Failover")
+        fleet.set_mode("Failover", detectionTime="3s")
+        apply(fleet.nodes[0], tcp_route("raw", TUNNEL_PORT - 200, "origin", endPort=TUNNEL_PORT, addresses=[VIP]))
+        holder, other = sorted(fleet.nodes, key=lambda node: not node.holds())
+        until(lambda: fleet.open_tunnels(1)[0] in fleet.tunnels_of(holder), "the holder serves the last port")
+        holder.cut_power()
+        until(other.holds, "the address moves", 30, pause=0.1)
+        until(lambda: fleet.open_tunnels(1)[0] in fleet.tunnels_of(other), "the new holder serves it")

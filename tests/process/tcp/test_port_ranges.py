@@ -285,6 +285,44 @@ def test_a_non_owner_passes_on_the_real_port(make_cluster, machine):
     assert reach(other.tcp_host, 3019) == f"{ONE}:3019"
 
 
+@pytest.mark.long
+def test_eight_nodes_serve_a_range_after_an_owner_is_killed(make_cluster):
+    nodes = list(start_sharded(make_cluster(8)))
+    owners = f"name in ({nodes[0].name},{nodes[1].name})"
+    apply(nodes[0], {"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": owners}},
+          *ranges(last=5767))
+    until(lambda: all(serves(node.tcp_host) for node in nodes), "all nodes serve the range")
+    nodes.pop(0).kill()
+    assert all(reach(node.tcp_host, port) == f"{ONE}:{port}" for node in nodes for port in PORTS)
+    until(lambda: all(node.api.metric("skein_owner_members") == 7 for node in nodes), "the owner has left", 90)
+    assert all(serves(node.tcp_host) for node in nodes)
+
+
+def test_a_scan_is_no_error_but_a_lost_service_is(node):
+    def totals():
+        total = node.api.call("GET", "/v1/traffic?window=60s", expect=200).json()["total"]
+        return total["requests"], total["errors"]
+
+    apply(node, *ranges())
+    for port in range(3006, 3016):
+        with dial(node.tcp_host, port, True) as flow:
+            flow.send(b"?")
+        assert reach(node.tcp_host, port) == ""
+    assert reach(node.tcp_host, 3005)
+    until(lambda: totals() == (1, 0), "only the served connection counts")
+    apply(node, machines("tcp", TWO))
+    assert reach(node.tcp_host, 3005) == ""
+    until(lambda: totals() == (2, 1), "the refusal counts")
+
+
+def test_merging_ports_into_a_range_warns(node):
+    single, merged = tcp_route("one", 3005, "tcp"), ranges()[1]
+    single["metadata"]["labels"] = merged["metadata"]["labels"] = {"set": "a"}
+    apply(node, machines("tcp", ONE), single)
+    (warning,) = node.api.apply([merged], "?prune&selector=set").json()["warnings"]
+    assert "default/one" in warning and "open connections" in warning
+
+
 @pytest.mark.latest_release
 def test_a_node_of_0_4_keeps_a_range_closed(make_cluster):
     new, old = cluster = make_cluster(2)
