@@ -8,6 +8,9 @@
 #include "node/control/routing/routing_int.h"
 #include "proto/claims.h"
 
+#include <errno.h>
+#include <unistd.h>
+
 static uint64_t claim_age(const struct object *object)
 {
     return object != NULL ? claims_of(object).hlc[CLAIM_ON_TARGET] : UINT64_MAX;
@@ -46,6 +49,16 @@ static void add_address(struct route_table *table, const Skein__ListenerSpec *sp
     };
 }
 
+static bool kernel_has_ipv6(void)
+{
+    int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return errno != EAFNOSUPPORT;
+    }
+    (void)close(fd);
+    return true;
+}
+
 /* Adds the IPv6 address that reaches as far as the node's setting, unless that has one itself. */
 static void add_ipv6(struct route_table *table, const Skein__ListenerSpec *spec,
                      const struct addr *own, size_t count)
@@ -62,7 +75,7 @@ static void add_ipv6(struct route_table *table, const Skein__ListenerSpec *spec,
             has_loopback |= own[i].in4.sin_addr.s_addr == htonl(INADDR_LOOPBACK);
         }
     }
-    table->lacks_ipv6 = !has_wildcard && !has_loopback;
+    table->lacks_ipv6 = (!has_wildcard && !has_loopback) || !kernel_has_ipv6();
     if (!table->lacks_ipv6) {
         add_address(
             table, spec,

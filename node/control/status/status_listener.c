@@ -172,8 +172,8 @@ void status_listener(const struct routing *routing, const struct object *object)
     status_warn(object, shadow_warning(routing, table));
     if (table->lacks_ipv6) {
         status_warn(object,
-                    mem_strdup("ipv6 has no effect on this node, which listens only on specific "
-                               "IPv4 addresses; add an IPv6 address to its listen settings"));
+                    mem_strdup("ipv6 has no effect on this node, because its kernel lacks IPv6 or "
+                               "its listen settings have only specific IPv4 addresses"));
     }
     status_http3_listener(routing, table, object);
     for (size_t i = 0; i < table->cert_count; i++) {
