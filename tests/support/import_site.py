@@ -9,6 +9,7 @@ import contextlib
 import http.client
 import os
 import pathlib
+import socket
 import ssl
 
 from support.cluster import skeinctl
@@ -151,3 +152,17 @@ class ImportSite(Site):
         with self.real(bound(text, real), real), self.imported(bound(text, ours), options=options):
             wait_for(ours)
             yield outcome
+
+
+def accepted_ciphers(port):
+    """Returns the kinds of TLS 1.2 clients that can complete a handshake."""
+    accepted = []
+    for cipher in ("AES128+AESGCM", "AES256+AESGCM", "SHA1"):
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        context.set_ciphers(cipher)
+        with contextlib.suppress(ssl.SSLError, ConnectionResetError), \
+                context.wrap_socket(socket.create_connection(("127.0.0.1", port)), server_hostname="a.test"):
+            accepted.append(cipher)
+    return accepted

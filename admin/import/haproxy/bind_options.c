@@ -3,6 +3,7 @@
  */
 #include "admin/import/haproxy/config.h"
 #include "admin/import/haproxy/frontend.h"
+#include "admin/import/tls_lists.h"
 #include "proto/validate/listener.h"
 
 #include <ctype.h>
@@ -78,7 +79,9 @@ static bool read_options(struct config *config, const struct line *line, size_t 
                  *hint != '\0' ? "; " : "", hint);
             return false;
         }
-        if (row != NULL && row->class == KEYWORD_HARMLESS) {
+        if (config->import->is_strict && among(name, "ciphers ciphersuites curves ecdhe")) {
+            put(options, name, json_string(word(line, at + 1)));
+        } else if (row != NULL && row->class == KEYWORD_HARMLESS) {
             NOTE(config, line, "bind option %s is left out%s%s", name, *hint != '\0' ? ": " : "",
                  hint);
         }
@@ -91,6 +94,7 @@ void hap_read_tls_defaults(struct frontends *all, const struct section *global)
 {
     for (size_t i = 0; i < global->lines.count; i++) {
         struct line *line = global->lines.items[i];
+        const char *list = after(word(line, 0), "ssl-default-bind-");
         if (same(word(line, 0), "ssl-default-bind-options")) {
             line->used = true;
             json_t *options = hap_keep(all->config, json_object());
@@ -103,6 +107,10 @@ void hap_read_tls_defaults(struct frontends *all, const struct section *global)
                 (void)json_object_update(all->tls_options, options);
             }
             put(all->tls_options, "invalid", valid ? NULL : json_true());
+        } else if (all->config->import->is_strict && list != NULL &&
+                   among(list, "ciphers ciphersuites curves")) {
+            line->used = true;
+            put(all->tls_options, list, json_string(word(line, 1)));
         } else if (among(word(line, 0), "crt-base ca-base")) {
             line->used = true;
             *(same(word(line, 0), "crt-base") ? &all->crt_base : &all->ca_base) = word(line, 1);
@@ -170,6 +178,12 @@ static json_t *tls_of(struct frontends *all, struct bind *bind, const json_t *op
     bool http = hap_is_http(bind->entry.frontend);
     json_t *tls = hap_keep(config, json_pack("{ss}", "termination", http ? "Edge" : "Stream"));
     put_versions(config, bind->line, options, tls);
+    if (!import_put_ciphers(&config->draft, tls, text_at(options, "ciphers"), config->has_dhe)) {
+        VISIBLE(config, bind->line, "its cipher list selects no cipher that Skein supports");
+    }
+    import_put_tls_names(&config->draft, tls, "ciphersuites", text_at(options, "ciphersuites"));
+    import_put_tls_names(&config->draft, tls, "groups",
+                         text_at(options, has(options, "curves") ? "curves" : "ecdhe"));
     put_client_auth(all, bind, options, tls);
     put(tls, "tickets", has(options, "no-tls-tickets") ? json_false() : NULL);
     bool offers_h2 = !has(options, "alpn") && !same(text_at(options, "proto"), "h1");

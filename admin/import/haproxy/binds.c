@@ -151,7 +151,8 @@ static void read_listen_address(struct frontends *all, struct bind bind, const c
                          : *host == '/'            ? "unix"
                                                    : "tcp";
     if (among(family, "quic4 quic6")) {
-        NOTE(config, line, "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port");
+        VISIBLE(config, line, "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port%s",
+                config->import->is_strict ? ", and remove this line" : "");
         return;
     }
     if (among(family, "unix abns abnsz")) {

@@ -167,6 +167,8 @@ struct config {
     bool one_table;       /* HTTP routes test the Host, so that hosts need no copies of rules */
     bool starts_again;    /* the walk has marked a line that splits */
     const char *server_tls_min; /* ssl-min-ver of ssl-default-server-options, or NULL */
+    const char *server_ciphers; /* ssl-default-server-ciphers, or NULL */
+    bool has_dhe;               /* the global section has Diffie-Hellman parameters */
     bool skip_verify;           /* ssl-server-verify none */
     bool listener_taken;        /* by an earlier file */
     struct port_span range;     /* of the bind whose TcpRoute is being derived, or all zero */

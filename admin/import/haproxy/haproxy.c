@@ -52,6 +52,12 @@ static void read_global(struct config *config, const struct section *section)
             config->server_tls_min = hap_option(line, 1, "ssl-min-ver");
             line->used = true;
         }
+        if (same(word(line, 0), "ssl-default-server-ciphers") && config->import->is_strict &&
+            !same(word(line, 1), "PROFILE=SYSTEM")) {
+            config->server_ciphers = word(line, 1);
+            line->used = true;
+        }
+        config->has_dhe |= among(word(line, 0), "ssl-dh-param-file tune.ssl.default-dh-param");
         if (same(word(line, 0), "ssl-server-verify")) {
             config->skip_verify = same(word(line, 1), "none");
             line->used = among(word(line, 1), "none required") && line->words.count == 2;

@@ -143,7 +143,7 @@ static const struct keyword keywords[] = {
     {"proxy", NULL, HARMLESS, FRONT | KEYWORD_VISIBLE, "rate-limit",
      "clients queue only at listen.maxConnections of a node"},
     {"proxy", NULL, HARMLESS, BOTH, "maxconn",
-     "clients queue only at listen.maxConnections of a node"},
+     "clients queue only at listen.maxConnections of a node, or at the maxconn of a server"},
     {"proxy", NULL, HARMLESS, BOTH | HTTP | ADDS | KEYWORD_RESPONDS,
      "errorloc errorloc302 errorloc303", "see errorPages of a Route or of Settings"},
     {"proxy", NULL, ON_DEMAND, BOTH,

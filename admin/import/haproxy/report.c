@@ -4,7 +4,7 @@
  * An unused line of an essential keyword is an error if it is in effect for an imported proxy,
  * whether it stands in that proxy or in one of its defaults sections.
  */
-#include "admin/import/haproxy/config.h"
+#include "admin/import/haproxy/backend.h"
 #include "admin/import/haproxy/rules.h"
 
 bool hap_only_statistics(const struct section *section)
@@ -182,14 +182,26 @@ static void report_essential(struct config *config, const struct line *line,
          row->hint != NULL ? ": " : "", row->hint != NULL ? row->hint : "");
 }
 
-static bool is_visible(struct config *config, const struct line *line, const struct keyword *row)
+enum { DEFAULT_HEAD_MS = 10000, DEFAULT_KEEP_ALIVE_MS = 300000 }; /* of Settings */
+enum { CAPACITY_MIN = 1000 }; /* a lower maxconn protects the servers, not HAProxy itself */
+
+static bool is_visible(struct config *config, const struct section *section,
+                       const struct line *line, const struct keyword *row)
 {
-    /* More than the 10 s of Settings, after which Skein responds with 408. */
-    static const char longer[] =
-        "(?!10s$|10000(?:ms)?$)(?:[1-9]\\d+s|[1-9]\\d{4,}(?:ms)?|\\d+[mhd])";
-    return (row->flags & (KEYWORD_RESPONDS | KEYWORD_VISIBLE)) != 0 ||
-           (same(word(line, 0), "timeout") && same(word(line, 1), "http-request") &&
-            hap_matches(config, longer, word(line, 2)) > 0);
+    if ((row->flags & (KEYWORD_RESPONDS | KEYWORD_VISIBLE)) != 0) {
+        return true;
+    }
+    if (!config->import->is_strict) { /* the lines below then get the usual note */
+        return false;
+    }
+    const char *argument = word(line, 1);
+    if (same(word(line, 0), "timeout") &&
+        among(argument, "http-request client-hs http-keep-alive")) {
+        long ms = hap_milliseconds(hap_keep(config, hap_duration(config, line, word(line, 2))));
+        return ms > (same(argument, "http-keep-alive") ? DEFAULT_KEEP_ALIVE_MS : DEFAULT_HEAD_MS);
+    }
+    return same(word(line, 0), "maxconn") && !same(word(section->head, 0), "backend") &&
+           hap_number(argument) > 0 && hap_number(argument) < CAPACITY_MIN;
 }
 
 static void report_visible(struct config *config, struct line *line, const struct keyword *row)
@@ -216,7 +228,7 @@ static bool report_proxy(struct config *config, struct section *section, struct 
             struct line *line = up->lines.items[i];
             const struct keyword *row =
                 line->used || same(word(line, 0), "no") ? NULL : keyword_of(up, line);
-            if (row != NULL && is_visible(config, line, row) &&
+            if (row != NULL && is_visible(config, section, line, row) &&
                 is_in_effect(config, &proxy, up, line, row)) {
                 report_visible(config, line, row);
             } else if (row != NULL && row->class == KEYWORD_ESSENTIAL &&

@@ -218,6 +218,7 @@ struct list hap_read_servers(struct config *config, const struct section *backen
     json_t *defaults = hap_keep(config, json_pack("{ss ss}", "weight", "1", "inter", "2s"));
     put(defaults, "verify", config->skip_verify ? json_string("none") : NULL);
     put(defaults, "ssl-min-ver", json_string(config->server_tls_min));
+    put(defaults, "ciphers", json_string(config->server_ciphers));
     inherit_options(config, backend->defaults, defaults);
     for (size_t i = 0; i < backend->lines.count && hap_spend(config, 256); i++) {
         struct line *line = backend->lines.items[i];
@@ -343,7 +344,9 @@ static void put_protocol(struct config *config, json_t *spec, const struct secti
     } else if (*alpn != '\0' && strstr(alpn, "http/1.") == NULL) {
         hap_refuse_server(config, server, hap_printf(config, "alpn %s is not supported", alpn));
     } else if (strstr(alpn, "h2") != NULL) {
-        NOTE(config, server->line, "Skein chooses HTTP/1.1; set protocol: Http2 for gRPC");
+        VISIBLE(config, server->line, "Skein chooses HTTP/1.1; %s for gRPC",
+                config->import->is_strict ? "write alpn http/1.1, or alpn h2"
+                                          : "set protocol: Http2");
     }
 }
 

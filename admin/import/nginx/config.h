@@ -200,6 +200,8 @@ const char *ngx_emit_backend(struct config *config, const struct scope *scope,
 
 /* tls.c: these return NULL after an error. `module` is "proxy" or "grpc". */
 json_t *ngx_server_tls(struct config *config, const struct scope *server);
+/* The part of that with the versions, ciphers and groups. */
+void ngx_put_algorithms(struct config *config, const struct scope *server, json_t *tls);
 json_t *ngx_backend_tls(struct config *config, const struct scope *scope, const char *module,
                         const char *name);
 bool ngx_knows_tls_command(const struct nginx_directive *command); /* a *ssl_conf_command */

@@ -83,6 +83,8 @@ static const struct row {
      "grpc_next_upstream_tries"},
     {READ, WEB | STREAMS, 1, ANY, "resolver proxy_ssl_protocols grpc_ssl_protocols"},
     {READ, WEB | STREAMS, 1, 1, "ssl_ciphers proxy_ssl_ciphers grpc_ssl_ciphers"},
+    {READ, ANY, 1, ANY, "ssl_ecdh_curve"},
+    {READ, ANY, 0, SIZE_MAX, "ssl_dhparam"},
     {READ, WEB | STREAMS, 2, 2, "ssl_conf_command proxy_ssl_conf_command grpc_ssl_conf_command"},
     {READ, WEB | STREAMS, 2, 2, "limit_conn"},
     {READ, IN_HTTP, 3, 3, "limit_req_zone"},
@@ -131,13 +133,13 @@ static const struct row {
      "grpc_buffer_size proxy_ssl_session_reuse proxy_half_close gzip_static "
      "gzip_buffers gzip_comp_level gzip_vary gzip_proxied gzip_disable gzip_http_version "
      "brotli_* http2 http2_* http3_* quic_* ssl_session_* ssl_buffer_size ssl_early_data "
-     "ssl_prefer_server_ciphers ssl_dhparam ssl_stapling_* resolver_timeout limit_req_log_level "
+     "ssl_prefer_server_ciphers ssl_stapling_* resolver_timeout limit_req_log_level "
      "limit_conn_log_level limit_rate_after keepalive_disable "
      "keepalive_requests keepalive_time preread_* "
      "subrequest_output_buffer_size sub_filter_* ssi_* addition_types"},
     {NOTED, ANY, 1, ANY,
      "access_log error_log keepalive_timeout client_header_timeout "
-     "ssl_ecdh_curve ssl_stapling ssl_handshake_timeout http3 proxy_ignore_client_abort "
+     "ssl_stapling ssl_handshake_timeout http3 proxy_ignore_client_abort "
      "proxy_protocol_timeout status_zone ssl_password_file"},
     {MISSING, ANY, 1, 1, "proxy_download_rate proxy_upload_rate auth_delay"},
 };
@@ -150,8 +152,8 @@ static const char *check_arguments(const struct row *row, const struct nginx_dir
     size_t count = directive->words.count - 1;
     struct cidr network;
     bool swallowed = false;
-    bool takes_any =
-        row->kind >= NO_EFFECT || (after(name, "proxy_") != NULL && row->max_arguments == ANY);
+    bool takes_any = row->kind >= NO_EFFECT || among(name, "ssl_ecdh_curve ssl_dhparam") ||
+                     (after(name, "proxy_") != NULL && row->max_arguments == ANY);
     for (size_t i = 2; takes_any && i <= count; i++) {
         swallowed |= among(WORD(directive, i), "allow deny return proxy_pass auth_basic internal");
     }
@@ -190,7 +192,8 @@ static const char *check_arguments(const struct row *row, const struct nginx_dir
     return NULL;
 }
 
-enum { DEFAULT_HEAD_BYTES = 32768, DEFAULT_TARGET_BYTES = 8192, DEFAULT_KEEP_ALIVE_MS = 300000 };
+enum { DEFAULT_HEAD_BYTES = 32768, DEFAULT_TARGET_BYTES = 8192 };
+enum { DEFAULT_HEAD_MS = 10000, DEFAULT_KEEP_ALIVE_MS = 300000 };
 
 /* Skein limits the request's head for all routes together, in Settings. */
 static void need_header_limits(struct config *config, const struct nginx_directive *directive)
@@ -236,8 +239,15 @@ bool ngx_check_directive(struct config *config, struct scope *scope,
         if (fault != NULL) {
             break;
         }
-        if ((row->kind == NOTED || same(name, "ssl_ciphers")) && !same(WORD(directive, 1), "off")) {
+        bool is_left_out = row->kind == NOTED || (among(name, "ssl_ciphers ssl_ecdh_curve") &&
+                                                  !config->import->is_strict);
+        if (is_left_out && !same(WORD(directive, 1), "off")) {
             NOTE(config, directive, "%s is left out", name);
+        }
+        if (among(name, "client_header_timeout ssl_handshake_timeout") &&
+            ngx_milliseconds(WORD(directive, 1)) > DEFAULT_HEAD_MS) {
+            VISIBLE(config, directive,
+                    "Skein waits only 10s; set timeouts.clientHeader in Settings instead");
         }
         if (same(name, "keepalive_timeout") &&
             ngx_milliseconds(WORD(directive, 1)) > DEFAULT_KEEP_ALIVE_MS) {

@@ -22,6 +22,24 @@ const char *ngx_emit(struct config *config, const char *kind, const char *text,
     return import_add_once(config->import, kind, text, at->place, spec);
 }
 
+/* A connection serves only the hosts that have its TLS profile. */
+static void compare_algorithms(struct config *config, const struct scope *server,
+                               const struct scope *usual, const json_t *tls)
+{
+    static const char lists[] = "ciphers ciphersuites groups";
+    struct draft *draft = &config->draft;
+    if (server == usual || ngx_is_on(usual, "ssl_reject_handshake", false)) {
+        return;
+    }
+    json_t *theirs = KEEP(config, json_object());
+    ngx_put_algorithms(config, usual, theirs);
+    if (!json_equal(draft_pick(draft, tls, lists), draft_pick(draft, theirs, lists))) {
+        VISIBLE(config, server->directive,
+                "its ciphers or curves differ from the default server's, so clients without SNI "
+                "get 421; set ssl_ciphers, ssl_ecdh_curve and ssl_dhparam only in the http block");
+    }
+}
+
 static struct route_table *derive(struct config *config, const struct socket *socket,
                                   const char *host)
 {
@@ -35,6 +53,9 @@ static struct route_table *derive(struct config *config, const struct socket *so
                    ngx_is_on(server, "ssl_reject_handshake", false) && certified == NULL &&
                    (socket->patterns.count == 0 || !same(host, "*"));
     json_t *tls = socket->tls && !rejects ? ngx_server_tls(config, server) : NULL;
+    if (tls != NULL && config->import->is_strict) {
+        compare_algorithms(config, server, socket->default_server, tls);
+    }
     struct list results = {0};
     if (socket->tls && tls == NULL) {
         struct result *refusal = NEW(config, struct result);

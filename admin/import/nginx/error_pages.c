@@ -324,7 +324,8 @@ bool ngx_put_sign_in(struct walk *walk, json_t *forward)
     if (cause == NULL && redirects && result.status != 302) {
         cause = "Skein redirects to the sign-in with the status 302";
     } else if (cause == NULL && json_object_get(forward, "signIn") == NULL) {
-        NOTE(config, page, "clients that are not signed in get the service's 401 response");
+        import_note(config->import, is_proxied || !keeps_status ? IMPORT_NOTE : IMPORT_DIFFERENCE,
+                    page->place, "clients that are not signed in get the service's 401 response");
         cause = is_proxied || !keeps_status
                     ? "Skein cannot serve another location to clients that are not signed in; "
                       "return 302 in a named location"

@@ -509,15 +509,42 @@ static void put_hash_key(struct walk *walk, struct destination to, json_t *spec)
     }
 }
 
-/* nginx sends its own Server header, from which server_tokens off removes the version. */
-static bool hides_server(struct walk *walk, struct destination to)
+static bool passes_header(struct walk *walk, struct destination to, const char *pattern)
 {
     struct list passed = ngx_settings(walk->scope, setting_name(walk, to, "pass_header"));
-    bool hides = same(ngx_value(walk->scope, "server_tokens", "on"), "off");
+    bool found = false;
     for (size_t i = 0; i < passed.count; i++) {
-        hides &= strcasecmp(WORD(passed.items[i], 1), "server") != 0;
+        found |= draft_is_listed(ngx_lower(walk->config, WORD(passed.items[i], 1)),
+                                 ngx_lower(walk->config, pattern));
     }
-    return hides;
+    return found;
+}
+
+/* nginx hides these headers of an endpoint, and sends its own Server. */
+static void hide_default_headers(struct walk *walk, struct destination to, json_t *spec)
+{
+    static const char *const controls[] = {"X-Accel-Buffering", "X-Accel-Charset",
+                                           "X-Accel-Expires", "X-Accel-Limit-Rate",
+                                           "X-Accel-Redirect"};
+    bool is_strict = walk->config->import->is_strict;
+    if ((is_strict || same(ngx_value(walk->scope, "server_tokens", "on"), "off")) &&
+        !passes_header(walk, to, "Server")) {
+        add_edit(draft_array(draft_object(spec, "headers"), "response"), "Server", "", NULL);
+    }
+    if (!is_strict) {
+        return;
+    }
+    json_t *edits = draft_array(draft_object(spec, "headers"), "response");
+    if (!passes_header(walk, to, "X-Accel-*")) {
+        (void)json_array_append_new(
+            edits, json_pack("{ss ss}", "action", "Delete", "namePattern", "X-Accel-*"));
+        return;
+    }
+    for (size_t i = 0; i < ARRAY_LEN(controls); i++) {
+        if (!passes_header(walk, to, controls[i])) {
+            add_edit(edits, controls[i], "", NULL);
+        }
+    }
 }
 
 void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t *spec)
@@ -561,9 +588,7 @@ void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t
         add_edit(draft_array(draft_object(spec, "headers"), "response"), WORD(hidden.items[i], 1),
                  "", NULL);
     }
-    if (hides_server(walk, to)) {
-        add_edit(draft_array(draft_object(spec, "headers"), "response"), "Server", "", NULL);
-    }
+    hide_default_headers(walk, to, spec);
     if (same(to.module, "proxy")) {
         ngx_put_cookie_flags(walk, spec);
     }

@@ -126,7 +126,9 @@ static void add_server(struct config *config, json_t *index, struct list *socket
         return;
     }
     if (ngx_has_word(listen, 2, "quic http3")) {
-        NOTE(config, listen, "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port");
+        VISIBLE(config, listen,
+                "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port%s",
+                config->import->is_strict ? ", and remove this line" : "");
         return;
     }
     const char *key = TEXT(config, "%s %ld %d", read.address, read.port, read.udp);

@@ -3,6 +3,7 @@
  */
 #include "admin/import/nginx/config.h"
 
+#include "admin/import/tls_lists.h"
 #include "node/tls/tls_cert.h"
 #include "proto/validate/validate.h"
 
@@ -112,29 +113,35 @@ bool ngx_knows_tls_command(const struct nginx_directive *command)
     return true;
 }
 
-static void put_commands(struct config *config, const struct scope *server, json_t *tls)
+static void put_lists(struct config *config, const struct scope *server, json_t *tls)
 {
     struct list commands = ngx_settings(server, "ssl_conf_command");
-    json_t *suites = KEEP(config, json_array());
+    const char *suites = "";
+    const char *groups = ngx_value(server, "ssl_ecdh_curve", "auto");
+    bool is_strict = config->import->is_strict;
     for (size_t i = 0; i < commands.count; i++) {
         const struct nginx_directive *at = commands.items[i];
         if (strcasecmp(WORD(at, 1), "Ciphersuites") == 0) {
-            (void)json_array_clear(suites);
-            for (char *rest = TEXT(config, "%s", WORD(at, 2)); rest != NULL;) {
-                (void)json_array_append_new(suites, json_string(strsep(&rest, ":")));
-            }
+            suites = WORD(at, 2);
         } else if (same(WORD(at, 2), "TLSv1.3")) {
             put(tls, "profile", json_string("Modern"));
         } else if (strcasestr(WORD(at, 2), "-SessionTicket") != NULL) {
             put(tls, "tickets", json_false());
+        } else if (among(WORD(at, 1), "Groups Curves") && is_strict) {
+            groups = WORD(at, 2);
         } else if (among(WORD(at, 1), "Groups Curves")) {
             NOTE(config, at, "the groups of the TLS profile apply; see tls.groups");
         }
     }
-    if (json_array_size(suites) > 0) {
-        put(tls, "minVersion", text_at_is(tls, "profile", "Modern") ? json_string("1.3") : NULL);
-        put(tls, "profile", json_string("Custom"));
-        put(tls, "ciphersuites", json_incref(suites));
+    const struct nginx_directive *ciphers = ngx_setting(server, "ssl_ciphers");
+    if (is_strict && ciphers != NULL &&
+        !import_put_ciphers(&config->draft, tls, WORD(ciphers, 1),
+                            ngx_setting(server, "ssl_dhparam") != NULL)) {
+        VISIBLE(config, ciphers, "ssl_ciphers selects no cipher that Skein supports");
+    }
+    import_put_tls_names(&config->draft, tls, "ciphersuites", suites);
+    if (is_strict && !same(groups, "auto")) {
+        import_put_tls_names(&config->draft, tls, "groups", groups);
     }
 }
 
@@ -171,16 +178,21 @@ static void put_backend_options(struct config *config, const struct scope *scope
     }
 }
 
+void ngx_put_algorithms(struct config *config, const struct scope *server, json_t *tls)
+{
+    const struct nginx_directive *protocols = ngx_setting(server, "ssl_protocols");
+    put_profile(tls, protocols, ngx_value(server, "ssl_ciphers", ""));
+    if (!text_at_is(tls, "profile", "Old") && ngx_has_word(protocols, 1, "TLSv1 TLSv1.1")) {
+        NOTE(config, protocols, "TLS 1.0 and 1.1 are off; tls.profile: Old turns them on");
+    }
+    put_lists(config, server, tls);
+}
+
 json_t *ngx_server_tls(struct config *config, const struct scope *server)
 {
     json_t *tls = KEEP(config, json_pack("{ss ss*}", "termination", "Edge", "certificate",
                                          emit_certificate(config, server, "ssl_certificate")));
-    const struct nginx_directive *protocols = ngx_setting(server, "ssl_protocols");
-    put_profile(tls, protocols, ngx_value(server, "ssl_ciphers", ""));
-    put_commands(config, server, tls);
-    if (!text_at_is(tls, "profile", "Old") && ngx_has_word(protocols, 1, "TLSv1 TLSv1.1")) {
-        NOTE(config, protocols, "TLS 1.0 and 1.1 are off; tls.profile: Old turns them on");
-    }
+    ngx_put_algorithms(config, server, tls);
     const struct nginx_directive *verify = ngx_setting(server, "ssl_verify_client");
     if (verify != NULL && !same(WORD(verify, 1), "off")) {
         put(tls, "clientAuth", read_client_auth(config, server, verify));

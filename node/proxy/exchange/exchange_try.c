@@ -191,11 +191,13 @@ static __attribute__((noinline)) void give_up(struct exchange *exchange, enum re
     if (hold_covers(reason) && wait_for_endpoint(exchange)) {
         return;
     }
-    if (!exchange->forwarded && exchange->attempt.owners_lost == 0 && is_connect_failure(reason)) {
+    bool is_unreachable =
+        is_connect_failure(reason) || (reason == REASON_NO_ENDPOINT && exchange->backend != NULL);
+    if (!exchange->forwarded && exchange->attempt.owners_lost == 0 && is_unreachable) {
         worker_online(exchange->worker);
-        const struct exchange_answer answer = {
-            .reason = reason,
-            .status = backend_endpoints(exchange->backend)->policy.connect_failure_status};
+        uint16_t status = backend_endpoints(exchange->backend)->policy.connect_failure_status;
+        bool keeps_504 = status == 502 && reason == REASON_CONNECT_TIMEOUT;
+        const struct exchange_answer answer = {.reason = reason, .status = keeps_504 ? 0 : status};
         exchange_answer_with(exchange, &answer);
     } else if (!exchange->forwarded || !exchange_forward_failed(exchange)) {
         exchange_answer(exchange,

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from support.import_haproxy import BACKENDS, HEAD, check, frontends
-from support.import_site import NAMED, ImportSite, bound, translate
+from support.import_site import NAMED, ImportSite, accepted_ciphers, bound, translate
 from support.name_server import NameServer
 from support.ports import free_port
 from support.real_proxies import wait_for
@@ -119,6 +119,17 @@ def test_the_main_ports_gain_ipv6(site, binds):
                           for address in ("127.0.0.1", "::1")), "both families are served")
 
 
+def test_the_same_ciphers_are_accepted(site):
+    bind = f"ssl crt {site.folder}/site.pem"
+    text = (f"global\n ssl-default-bind-ciphers ECDH+AES256\n{HEAD}listen web\n bind @0 {bind}\n"
+            f" bind @1 {bind} ciphers AES128+AESGCM curves P-256 ciphersuites TLS_AES_128_GCM_SHA256\n server s @a\n")
+    real, ours = ([free_port(), free_port()] for _ in range(2))
+    with site.real(bound(text, real), real), site.imported(bound(text, ours), options=(*NAMED, "--strict")):
+        for ports in real, ours:
+            assert list(map(accepted_ciphers, ports)) == [["AES256+AESGCM", "SHA1"], ["AES128+AESGCM"]]
+            assert [site.send(port, True)[0].status for port in ports] == [200, 200]
+
+
 @pytest.mark.parametrize("lines, cause", [
     ("errorloc 503 https://status.test/", "errorloc is left out"),
     ("http-error status 503 content-type text/plain lf-string %[src]", "fixed text"),
@@ -129,6 +140,11 @@ def test_the_main_ports_gain_ipv6(site, binds):
     ("server t a.test:1\n server u b.test:1 resolvers r\nresolvers r\n nameserver n 192.0.2.9:53", "differ"),
     ("mode tcp\n use_backend web if { path /a }", "use mode http"),
     ("timeout http-request 30s", "clientHeader"),
+    ("timeout http-keep-alive 10m", "keepAlive"),
+    ("maxconn 20", "maxconn of a server"),
+    ("http-response set-header Strict-Transport-Security max-age=60", "is not sent"),
+    ("bind :8443 ssl crt a.pem ciphers NONE", "selects no cipher"),
+    ("use_backend b if { path /b }\nbackend b\n server s 192.0.2.1:1 ssl verify none alpn h2,http/1.1", "gRPC"),
     ("http-request tarpit if { path /a }", "not delayed"),
 ])
 def test_a_visible_difference_is_an_error_with_strict(lines, cause):

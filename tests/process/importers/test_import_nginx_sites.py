@@ -8,6 +8,7 @@ import socket
 import ssl
 import struct
 import subprocess
+import sys
 import time
 
 import pytest
@@ -16,7 +17,7 @@ from support.cluster import TOP
 from support.failing_endpoints import response
 from support.h2_site import HttpSite
 from support.import_nginx import http
-from support.import_site import NAMED, TLS, ImportSite, bound, translate
+from support.import_site import NAMED, TLS, ImportSite, accepted_ciphers, bound, translate
 from support.netns import private_network
 from support.pki import Pki
 from support.ports import free_port
@@ -90,6 +91,19 @@ def test_a_machine_without_ipv6_serves_ipv4(no_ipv6, make_site):
     with own.imported(text + f"stream {{ server {{ listen [::]:{tcp}; proxy_pass @a; }} }}", options=STRICT):
         assert [own.send(port)[0].status for port in (own.ports[0], other, tcp)] == [200] * 3
         assert own.api.is_ready()
+        assert [item["status"]["admitted"] for item in own.api.list("listeners")] == [True, True]
+
+
+def test_a_kernel_without_ipv6_admits_the_listener(make_cluster, tmp_path):
+    node, port = make_cluster(1)[0], free_port()
+    program = tmp_path / "skeind"
+    program.write_text(f'#!/bin/sh\nexec {sys.executable} {TOP}/tests/support/without_ipv6.py {node.program} "$@"\n')
+    program.chmod(0o755)
+    node.program, node.tcp_host = str(program), "127.0.0.1"
+    node.start().wait_ready()
+    node.api.put("listeners", "both", {"port": port, "ipv6": True})
+    status = node.api.get("listeners", "both")["status"]
+    assert status["admitted"] and status["addresses"] == [f"127.0.0.1:{port}"] and "IPv6" in status["warnings"][0]
 
 
 def test_ipv6_through_a_non_owner(site, make_site):
@@ -127,6 +141,53 @@ def test_tls_commands(site):
     suite = "TLS_CHACHA20_POLY1305_SHA256"
     assert compare(site, f"""server {{ listen @0 ssl; {CERTIFICATE} ssl_protocols TLSv1.3; return 204;
         ssl_conf_command Options PrioritizeChaCha,KTLS; ssl_conf_command Ciphersuites {suite}; }}""", observe) == suite
+
+
+@pytest.mark.parametrize("ciphers, count", [("HIGH:!aNULL:!MD5", 3), ("EECDH+AESGCM:!AES128", 1)])
+def test_the_same_ciphers_are_accepted(site, ciphers, count):
+    text = f"ssl_ciphers {ciphers}; ssl_ecdh_curve prime256v1; server {{ listen @0 ssl; {CERTIFICATE} return 204; }}"
+    assert len(compare(site, text, accepted_ciphers)) == count
+    result = site.run_import(bound(http(text + f"""server {{ listen @0 ssl; server_name b.test; {CERTIFICATE}
+        ssl_ecdh_curve X25519; return 204; }}"""), [8443]), *STRICT)
+    assert result.returncode == 1 and "without SNI" in result.stderr
+
+
+@pytest.mark.parametrize("passed", [[], ["Server", "X-Accel-Buffering"]])
+def test_the_headers_that_nginx_hides(site, passed):
+    sent = {"Server": "app", "X-Accel-Buffering": "no", "X-Accel-Expires": "5"}
+    origin = site.closing(Script(answer=lambda _: response(200, "", *map(": ".join, sent.items()))))
+    directives = "".join(f"proxy_pass_header {name};" for name in passed)
+    text = f"server {{ listen @0; location / {{ {directives} proxy_pass http://{origin.address}; }} }}"
+    assert compare(site, text, lambda port: [name for name, value in site.send(port)[0].getheaders()
+                                             if sent.get(name) == value]) == passed
+
+
+def test_no_server_gives_502(site):
+    text = f"""upstream off {{ server @a down; }} resolver 127.0.0.1:{free_port()}; resolver_timeout 10ms;
+        server {{ listen @0; location / {{ proxy_pass http://off; }}
+                  location /name {{ set $to gone.test; proxy_pass http://$to; }} }}"""
+    assert compare(site, text, lambda port: [site.send(port, path=path)[0].status
+                                             for path in ("/", "/name")]) == [502, 502]
+
+
+def test_brotli_and_server_tokens(site):
+    origin = site.closing(Script(answer=lambda _: response(200, "text " * 99, "Content-Type: text/css", "Server: app")))
+    with site.imported(f"""server {{ location / {{ proxy_pass http://{origin.address}; }}
+            location /on {{ brotli on; brotli_types text/css; server_tokens off; proxy_pass http://{origin.address}; }}
+            }}"""):
+        for path, expected in ("/", [None, "app"]), ("/on", ["br", None]):
+            reply = site.send(site.ports[0], path=path, headers={"Host": "a.test", "Accept-Encoding": "br"})[0]
+            assert [reply.getheader("Content-Encoding"), reply.getheader("Server")] == expected
+
+
+def test_grpc_has_its_own_retries_and_endpoints_their_own_ciphers():
+    text = """upstream app { server a:1; server b:1; server c:1; } server { proxy_next_upstream off;
+        grpc_next_upstream http_503; grpc_next_upstream_tries 2; proxy_ssl_ciphers "HIGH !SHA1";
+        location /rpc { grpc_pass grpcs://app; } location / { proxy_pass https://app; } }"""
+    retries = [spec["retries"] for spec in specs(text, "Route") if "to" in spec]
+    assert sorted((item["attempts"], item.get("statuses")) for item in retries) == [(0, None), (1, [503])]
+    assert {spec.get("protocol"): spec["tls"].get("ciphers")
+            for spec in specs(text, "Backend")} == {"Http2": None, None: "HIGH:!SHA1"}
 
 
 @pytest.mark.parametrize("rules", [
@@ -224,7 +285,7 @@ def test_what_needs_a_remaining_nginx(text, code):
 @pytest.mark.parametrize("text", [
     "ssl_conf_command VerifyMode Require;", "ssl_conf_command Options UnsafeLegacyRenegotiation;", "auth_delay 1s;",
     "resolver dns.test;", "proxy_next_upstream eror;", "proxy_cookie_flags ~[^a] secure;", "set $limit_rate 1k;",
-    "location /.well-known/acme-challenge/ { root /srv; }"])
+    "location /.well-known/acme-challenge/ { root /srv; }", "client_header_timeout 30s;", "listen 443 quic;"])
 def test_what_cannot_be_kept_is_an_error(text):
     specs(f"server {{ {text} location / {{ set $to app; proxy_pass http://$to; }} }}", "Route", code=1)
 

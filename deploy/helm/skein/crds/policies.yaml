@@ -2158,7 +2158,7 @@ spec:
                       message: "expected a duration such as 500ms or 1h30m"
                     - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1ms') && duration(self) <= duration('600000ms')"
                       message: "expected 1ms to 10m"
-                  connectFailureStatus: {"description": "The status if no connection to an endpoint can be established. Default: 502, or 504 after a timeout. Range: 502 to 504.", "type": "integer", "minimum": 502, "maximum": 504}
+                  connectFailureStatus: {"description": "The status if no endpoint is available or accepts a connection. With 502, a timeout still gives 504. Default: by the cause. Range: 502 to 504.", "type": "integer", "minimum": 502, "maximum": 504}
               enforced: {"type": "boolean", "description": "With true, routes and other Policies cannot weaken the fields. With false, a Gateway's fields are defaults. Default: they bind only other namespaces."}
               priority: {"type": "integer", "description": "Of Policies that set one field, the highest priority wins. Default: 0.", "minimum": 0, "maximum": 1000000}
             required: ["targetRefs"]
