@@ -801,7 +801,7 @@ MESSAGE(backend_spec,
     FIELD(waf_only, ADVANCED, "0.3", "Lets routes use this Backend only as `waf.backend`, so that no tenant can send it checks of its own. Default: false.")
     FIELD(lenient_responses, ADVANCED, "0.5", "Accepts further kinds of malformed responses; see Connections to endpoints (in the manual). Default: false.")
     FIELD(wait_for_endpoint, ADVANCED, "0.5", "How long unsent requests wait while no endpoint accepts connections. Default: they do not wait. Range: 1ms to 10m.", .range_max = 600000, .range_min = 1)
-    FIELD(backup_only_when_down, ADVANCED, "0.5", "Uses backup endpoints only when health checks have found all others down. Requires `healthCheck`. Default: false.")
+    FIELD(backup_only_when_down, ADVANCED, "0.5", "Uses backup endpoints only when health checks have found all others down, or their names are gone. Requires `healthCheck` or `resolveHold`. Default: false.")
     FIELD(wait_for_restart, ADVANCED, "0.5", "How long unsent requests wait for an endpoint that refuses connections but is not down. Meanwhile, a sticky cookie, a hash or `First` selects no other. Default: they do not wait. Range: 1ms to 10m.", .range_max = 600000, .range_min = 1)
     FIELD(connect_failure_status, ADVANCED, "0.5", "The status if no endpoint is available or accepts a connection. With 502, a timeout still gives 504. Default: by the cause. Range: 502 to 504.", .range_max = 504, .range_min = 502)
     FIELD(nameservers, ADVANCED, "0.5", "The DNS servers for the names of the endpoints, as IP addresses with an optional port. Default: those of the node. Up to 8 entries.", .count_max = 8)

@@ -304,7 +304,7 @@ static void check_outage_options(struct faults *faults, const Skein__BackendSpec
     bool is_checked = check != NULL && (check->type == SKEIN__HEALTH_CHECK__TYPE__Tcp ||
                                         check->type == SKEIN__HEALTH_CHECK__TYPE__Http ||
                                         check->type == SKEIN__HEALTH_CHECK__TYPE__Grpc);
-    if (spec->backup_only_when_down && !is_checked) {
+    if (spec->backup_only_when_down && !is_checked && spec->resolve_hold == NULL) {
         fault_field(faults, "backupOnlyWhenDown",
                     "requires a healthCheck on this Backend, or the backups would never serve");
     }

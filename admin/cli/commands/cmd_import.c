@@ -371,6 +371,9 @@ static void translate(struct import_run *run, const char *path, const char *text
         run->unreadable = true;
     } else if ((format == IMPORT_UNKNOWN || format == IMPORT_CADDY) && is_utf8 && may_skip) {
         import_note(&run->import, IMPORT_NOTE, place, "skipped: not a known format");
+    } else if (len == 0 && run->import.is_strict) {
+        import_note(&run->import, IMPORT_ERROR, place,
+                    "the file is empty; if that is intended, remove it or write a comment in it");
     } else if (format == IMPORT_UNKNOWN) {
         import_note(&run->import, IMPORT_ERROR, place, "%s",
                     is_utf8 ? "expected Kubernetes objects, or an HAProxy or nginx configuration"

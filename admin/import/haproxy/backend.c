@@ -276,7 +276,8 @@ static struct list split_backups(struct config *config, const struct section *ba
     return groups[1];
 }
 
-/* A server without a check is always up in HAProxy, whereas Skein skips one that refuses. */
+/* A server without a check or resolvers is always up in HAProxy, whereas Skein skips one that
+ * refuses. */
 static void disable_unreachable_backups(struct config *config, const struct list *servers)
 {
     const struct server *always_up = NULL;
@@ -284,6 +285,7 @@ static void disable_unreachable_backups(struct config *config, const struct list
         const struct server *server = servers->items[i];
         if (!server_is(server, "backup") && !server_is(server, "disabled") &&
             !server_is(server, "check") && !has_member(server->options, "track") &&
+            !(hap_has_name(server) && has_member(server->options, "resolvers")) &&
             hap_number(server_option(server, "weight")) > 0) {
             always_up = server;
         }

@@ -201,7 +201,11 @@ void hap_put_failover(struct config *config, json_t *spec, const struct section 
                  (active > 1 || (backups > 1 && hap_setting(backend, "option allbackups") != NULL));
     /* Backups must also serve after an ejection, and after a redispatch from a chosen server. */
     bool is_observed = backups > 0 && has_member(spec, "passiveCheck");
-    if (backups > 0 && has_member(spec, "healthCheck") && !is_observed &&
+    bool follows_dns = backups > 0 && has_unchecked_name && backend->chosen == NULL;
+    if (follows_dns && !has_member(spec, "healthCheck") && !has_member(spec, "resolveHold")) {
+        put(spec, "resolveHold", json_string("30s")); /* HAProxy's default */
+    }
+    if (backups > 0 && (has_member(spec, "healthCheck") || follows_dns) && !is_observed &&
         (backend->chosen == NULL || !moves)) {
         put(spec, "backupOnlyWhenDown", json_true());
     }

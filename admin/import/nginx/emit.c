@@ -72,6 +72,13 @@ static struct route_table *derive(struct config *config, const struct socket *so
             ngx_server_tls(config, certified != NULL ? certified : socket->default_server);
         put(tls, "certificate", json_incref(json_object_get(shared, "certificate")));
     }
+    if (socket->tls && !config->import->uses_acme &&
+        !ngx_is_on(server, "ssl_reject_handshake", false) &&
+        ngx_setting(server, "ssl_certificate") == NULL &&
+        ngx_setting(socket->default_server, "ssl_certificate") == NULL) {
+        import_note(config->import, IMPORT_NO_CERTIFICATE, server->directive->place,
+                    "this TLS server has no ssl_certificate; add one, or use --acme");
+    }
     struct route_table *table = route_table_new(config->import, host, socket->listener, tls);
     const char *name = ngx_value(server, "server_name", "");
     table->site = among(name, " _ *") ? NULL : name;

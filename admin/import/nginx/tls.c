@@ -45,6 +45,11 @@ static const char *emit_certificate(struct config *config, const struct scope *s
             (void)json_array_append(draft_array(spec, "also"), pair);
         }
     }
+    if (keys.count > chains.count) {
+        const struct nginx_directive *at = keys.items[chains.count];
+        import_note(config->import, IMPORT_NO_CERTIFICATE, at->place,
+                    "this key has no %s; a semicolon may be missing", name);
+    }
     const char *text = ngx_value(scope, "server_name", "certificate");
     if (spec != NULL && config->import->name != NULL) { /* several servers can share the file */
         char *file = TEXT(config, "%s", WORD((struct nginx_directive *)chains.items[0], 1));

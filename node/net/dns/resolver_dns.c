@@ -154,6 +154,18 @@ static void end_without_records(struct dns_query *query)
     query->is_answered = true;
 }
 
+/* A Backend's own servers may know different zones, so a name is missing only if all say so. */
+static bool use_next_server(struct dns_query *query)
+{
+    const char *servers = query->question.servers;
+    const char *comma = servers != NULL ? strchr(servers, ',') : NULL;
+    if (comma == NULL || ares_set_servers_ports_csv(query->channel, comma + 1) != ARES_SUCCESS) {
+        return false;
+    }
+    query->question.servers = comma + 1;
+    return true;
+}
+
 /* All lookups of the current candidate are done: ends the search or begins the next candidate. */
 static void evaluate_candidate(struct dns_query *query)
 {
@@ -168,6 +180,10 @@ static void evaluate_candidate(struct dns_query *query)
         error = error == NULL && lookup->reply.outcome == DNS_FAILED ? lookup->reply.error : error;
         has_timed_out |= lookup->has_timed_out;
         query->has_name |= lookup->type != 0 && lookup->reply.outcome == DNS_NO_DATA;
+    }
+    if (error == NULL && use_next_server(query)) {
+        begin_candidate(query);
+        return;
     }
     query->answer.has_origin_failed = error != NULL && query->current == query->origin;
     if (error != NULL && (query->failure == NULL || query->answer.has_origin_failed)) {

@@ -111,6 +111,19 @@ def test_resolvers_are_used_and_ipv6_is_served(site):
                           for port in (real, ours) for address in ("127.0.0.1", "::1")), "both routers serve the name")
 
 
+def test_all_name_servers_are_asked_before_a_backup_serves(site):
+    first, second, port = (free_port() for _ in range(3))
+    site.closing(NameServer("127.0.0.1", first))
+    knowing = site.closing(NameServer("127.0.0.1", second))
+    with site.imported(bound(f"""{HEAD}resolvers own
+            nameserver one 127.0.0.1:{first}\n nameserver two 127.0.0.1:{second}
+        listen web\n bind @0\n server s app.test:{site.origins['a'].port} resolvers own
+            server t @b backup\n""", [port])):
+        until(lambda: site.attempt(port)[1] == "b", "the backup serves")
+        knowing.serve("app.test", "127.0.0.1")
+        until(lambda: site.attempt(port)[1] == "a", "the second name server is asked", 30, pause=0.1)
+
+
 @pytest.mark.parametrize("binds", [":::80 v4v6", "*:80\n bind [::]:80 v6only", ":::443 v4v6 ssl crt site.pem"])
 def test_the_main_ports_gain_ipv6(site, binds):
     secure = "ssl" in binds

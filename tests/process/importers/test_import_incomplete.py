@@ -141,3 +141,17 @@ def test_separately_managed_certificates_need_no_force(site):
     tls = "listen 443 ssl; ssl_certificate none.pem; ssl_certificate_key none.key;"
     manifest = site.run_import(nginx(tls + GOOD.replace("@a", "@b")), "--name", "shop")
     assert (manifest.returncode, apply(site, manifest, *PRUNE).returncode, reached(site)) == (0, 0, "b")
+
+
+@pytest.mark.parametrize("damaged", ["server_name b.test ssl_certificate site.pem; ssl_certificate_key site.pem;", ""])
+def test_a_lost_directive_removes_no_certificate(site, damaged):
+    good, bad = (site.run_import(nginx(f"listen 443 ssl; {lines} {GOOD}"), "--name", "shop")
+                 for lines in ("ssl_certificate site.pem; ssl_certificate_key site.pem;", damaged))
+    assert apply(site, good, *PRUNE).returncode == bad.returncode == 0
+    result = apply(site, bad, *PRUNE)
+    assert result.returncode == 1 and "--force" in result.stderr
+
+
+def test_an_empty_file_is_an_error_with_strict(shared):
+    empty = ("-f", str(shared.write("", "empty.conf")))
+    assert [shared.run_import(nginx(GOOD), *empty, *flags).returncode for flags in ((), ("--strict",))] == [0, 1]

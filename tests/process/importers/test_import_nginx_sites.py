@@ -170,6 +170,13 @@ def test_no_server_gives_502(site):
                                              for path in ("/", "/name")]) == [502, 502]
 
 
+def test_a_part_of_a_head_is_retried(site):
+    origin = site.closing(Script(lambda wire, _: (origin.request(wire), wire.send(b"HTTP/1.1 200 OK\r\nA: b"))))
+    text = f"""upstream app {{ server {origin.address}; server @a backup; }}
+        server {{ listen @0; location / {{ proxy_pass http://app; }} }}"""
+    assert compare(site, text, lambda port: site.send(port)[0].status) == 200 and len(origin.requests) == 2
+
+
 def test_brotli_and_server_tokens(site):
     origin = site.closing(Script(answer=lambda _: response(200, "text " * 99, "Content-Type: text/css", "Server: app")))
     with site.imported(f"""server {{ location / {{ proxy_pass http://{origin.address}; }}

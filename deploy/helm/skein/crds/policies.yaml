@@ -2148,7 +2148,7 @@ spec:
                       message: "expected a duration such as 500ms or 1h30m"
                     - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1ms') && duration(self) <= duration('600000ms')"
                       message: "expected 1ms to 10m"
-                  backupOnlyWhenDown: {"description": "Uses backup endpoints only when health checks have found all others down. Requires `healthCheck`. Default: false.", "type": "boolean"}
+                  backupOnlyWhenDown: {"description": "Uses backup endpoints only when health checks have found all others down, or their names are gone. Requires `healthCheck` or `resolveHold`. Default: false.", "type": "boolean"}
                   waitForRestart:
                     description: "How long unsent requests wait for an endpoint that refuses connections but is not down. Meanwhile, a sticky cookie, a hash or `First` selects no other. Default: they do not wait. Range: 1ms to 10m."
                     type: "string"
