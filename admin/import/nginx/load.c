@@ -189,6 +189,9 @@ static void include_file(struct loader *loader, const struct nginx_directive *in
         FAIL(loader, include->place, "%s cannot be included: %s", file,
              json_string_value(json_array_get(text, 0)));
     } else {
+        if (json_string_length(text) == 0) {
+            NOTE(loader, include->place, "%s is empty", file);
+        }
         if (json_object_get(loader->included, file) == NULL) {
             (void)json_object_set_new_nocheck(loader->included, file, json_true());
             loader->draft->budget += json_string_length(text) * NGINX_WORK_PER_BYTE;

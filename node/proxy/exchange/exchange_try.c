@@ -472,13 +472,6 @@ void exchange_race_won(struct exchange *exchange, struct upstream_side *upstream
     send_request(exchange, upstream);
 }
 
-/* A route that never refuses a retry also gets one after a part of the response's head. */
-static bool has_full_budget(const struct attempt *attempt)
-{
-    return (attempt->retry_on & PROXY_RETRY_BOUNDS) != 0 &&
-           attempt->budget_percent >= 100 * (ATTEMPTS_MAX - 1);
-}
-
 void exchange_upstream_lost(struct exchange *exchange, enum lost lost, int error, bool any_byte)
 {
     exchange_protocol(exchange)->cancel(exchange);
@@ -487,7 +480,7 @@ void exchange_upstream_lost(struct exchange *exchange, enum lost lost, int error
     exchange->half_sent = exchange->half_sent || sent;
     bool unprocessed = !sent || lost == LOST_REFUSED || lost == LOST_DISPLACED;
     bool unharmed = exchange->replayable &&
-                    (!any_byte || lost == LOST_GARBLED || has_full_budget(&exchange->attempt)) &&
+                    (!any_byte || lost == LOST_GARBLED || !exchange->forwarded) &&
                     !exchange->response_begun && (exchange->idempotent || unprocessed);
     const struct attempt_context context = context_of(exchange, endpoint);
     access_note(exchange, ACCESS_ITEM_ENDPOINT, endpoint->text, strlen(endpoint->text));

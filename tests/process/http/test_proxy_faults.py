@@ -73,9 +73,9 @@ def test_all_refused_is_502_and_none_configured_503(driver_of):
     assert get(wire)[0] == 503
 
 
-@pytest.mark.parametrize("retry_on, sent, requests", [(2, b"", 2), (1, b"", 1), (2, b"HTTP/1.1 200 OK\r\n", 1)],
+@pytest.mark.parametrize("retry_on, sent, requests", [(2, b"", 2), (1, b"", 1), (2, b"HTTP/1.1 200 OK\r\n", 2)],
                          ids=["listed", "only-connect-failures-listed", "partial-head"])
-def test_a_close_is_retried_only_if_listed_and_before_any_response(driver_of, origin_of, retry_on, sent, requests):
+def test_a_close_is_retried_only_if_listed(driver_of, origin_of, retry_on, sent, requests):
     heads = []
 
     def handler(wire, _):
