@@ -10,6 +10,7 @@
 #include "node/base/mem.h"
 #include "node/base/work_count.h"
 #include "node/control/compile/admission.h"
+#include "node/control/impact/lead_index.h"
 #include "node/control/impact/protection_rules.h"
 #include "node/control/impact/wider_exposure.h"
 #include "node/control/routing/routing_grants.h"
@@ -35,6 +36,7 @@ struct host_scan {
     json_t *guarded;                /* host_is_guarded, by the address of the host */
     json_t *succeeded;              /* likewise, whether a route of the host may_succeed */
     json_t *uncovered;              /* the names of hosts on which a route gives up paths */
+    struct indexed_host *indexed;
     struct exposure_list found;
     size_t pairs[2]; /* that each pass of add_successors has compared */
 };
@@ -645,6 +647,30 @@ static void add_successor(struct host_scan *scan, const struct route *successor,
     }
 }
 
+/* Whether both have the same single Backend, which therefore gains no requests. */
+static bool keeps_backend(const struct route *successor, const struct route *cover)
+{
+    return successor->target_count == 1 && cover->target_count == 1 &&
+           successor->pools[0] == cover->pools[0];
+}
+
+static void add_successors_on_host(struct host_scan *scan, const struct route *cover)
+{
+    const Skein__SettingsSpec *settings = settings_spec_of(scan->live);
+    const Skein__Route *old = message_of(cover);
+    bool sends =
+        cover->target_count == 1 && cover->pools[0] != NULL && sends_to(old, cover->pools[0]->name);
+    const struct route **near =
+        host_overlapping_routes(&scan->indexed, cover->host, old->spec, settings);
+    for (const struct route **at = near; *at != NULL; at++) {
+        if (*at != cover && (*at)->admitted && !(sends && keeps_backend(*at, cover)) &&
+            !spec_paths_are_disjoint(old->spec, message_of(*at)->spec, settings)) {
+            add_successor(scan, *at, cover);
+        }
+    }
+    mem_free((void *)near);
+}
+
 /* Whether the route stays, and shares a Backend with another. */
 static bool may_succeed(const struct host_scan *scan, const struct route *route)
 {
@@ -680,12 +706,7 @@ static void add_successors(struct host_scan *scan, const struct admin_change *ch
             scan->found.is_truncated = true;
             return;
         }
-        for (const struct route *at = cover->host->routes; at != NULL; at = at->next) {
-            if (at != cover && at->admitted &&
-                !spec_paths_are_disjoint(old, message_of(at)->spec, settings)) {
-                add_successor(scan, at, cover);
-            }
-        }
+        add_successors_on_host(scan, cover);
     }
 }
 
@@ -774,6 +795,7 @@ struct host_scan *exposures_new(struct preview *before, struct preview *after,
 void exposures_free(struct host_scan *scan)
 {
     HASH_FREE_ALL(scan->backends, mem_free);
+    indexed_hosts_free(scan->indexed);
     json_decref(scan->guarded);
     json_decref(scan->succeeded);
     json_decref(scan->uncovered);

@@ -7,6 +7,7 @@
 #include "node/base/match_budget.h"
 #include "node/base/work_count.h"
 #include "node/control/compile/compile_match.h"
+#include "node/control/impact/lead_index.h"
 #include "node/control/impact/protection_rules.h"
 
 #include <string.h>
@@ -47,8 +48,7 @@ static bool keeps_dot_segments(const struct selector *selector)
            selector->settings->dot_segments == SKEIN__DOT_SEGMENTS__Keep;
 }
 
-/* The length of the part of a lead that all forms of a path have in common. */
-static size_t plain_length(const struct selector *selector)
+size_t selector_plain_length(const struct selector *selector)
 {
     const char *text = selector->lead.text;
     if (keeps_dot_segments(selector)) {
@@ -61,8 +61,8 @@ static bool leads_differ(const struct selector *a, const struct selector *b)
 {
     size_t len = MIN(a->lead.len, b->lead.len);
     if (a->spec->path_form != b->spec->path_form) {
-        len = MIN(len, plain_length(a));
-        len = MIN(len, plain_length(b));
+        len = MIN(len, selector_plain_length(a));
+        len = MIN(len, selector_plain_length(b));
     }
     return (a->lead.ignores_case || b->lead.ignores_case ? strncasecmp : strncmp)(
                a->lead.text, b->lead.text, len) != 0;
@@ -80,8 +80,8 @@ bool selector_ignores_spelling(const struct selector *open, const struct selecto
 {
     const struct rule *rule = open->matcher->rule;
     const Skein__RequestMatch *match = open->spec->match;
-    size_t len = MIN(open->lead.len, plain_length(open));
-    size_t guard_len = MIN(guard->lead.len, plain_length(guard));
+    size_t len = MIN(open->lead.len, selector_plain_length(open));
+    size_t guard_len = MIN(guard->lead.len, selector_plain_length(guard));
     bool is_literal = rule->path_type != PATH_REGEX && strpbrk(rule->path, "%;\\") == NULL &&
                       (len > 0 || open->lead.len == 0);
     return (is_literal && (match == NULL || match->n_paths + match->n_values == 0)) ||

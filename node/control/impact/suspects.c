@@ -9,6 +9,7 @@
 #include "node/base/work_count.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile_match.h"
+#include "node/control/impact/lead_index.h"
 #include "node/control/impact/protection.h"
 #include "node/control/impact/wider_exposure.h"
 #include "node/control/routing/routing_grants.h"
@@ -46,6 +47,7 @@ struct suspect_search {
     json_t *hosts;                   /* whose routes are added */
     char backend[OBJECT_ID_MAX + 1]; /* of the previous Endpoint */
     json_t *scans;                   /* see rivalry_in_table */
+    struct indexed_host *indexed;
     const struct admin_change **rivals;
     size_t rival_count;
 
@@ -167,15 +169,19 @@ static bool has_sound_targets(const struct preview *after, const Skein__Route *r
 }
 
 /* `host` is one of the route's, or with `is_wider` a wildcard that has had its requests. */
-static bool may_hurt_host(const struct preview *after, const Skein__Route *route,
+static bool may_hurt_host(struct suspect_search *search, const Skein__Route *route,
                           const struct host *host, bool is_wider)
 {
+    const struct preview *after = search->after;
     const Skein__RouteSpec *spec = route->spec;
     if (is_wider && (strcmp(host->name, "*") != 0 || host_has_mtls(after->live, host))) {
         return true;
     }
     bool meets = false;
-    for (const struct route *at = host->routes; at != NULL; at = at->next) {
+    const struct route **near =
+        host_overlapping_routes(&search->indexed, host, spec, settings_spec_of(after->live));
+    for (size_t i = 0; near[i] != NULL; i++) {
+        const struct route *at = near[i];
         const Skein__RouteSpec *old = route_spec(route_object(at));
         if (at->extent != EXTENT_HOST &&
             spec_paths_are_disjoint(spec, old, settings_spec_of(after->live))) {
@@ -186,18 +192,21 @@ static bool may_hurt_host(const struct preview *after, const Skein__Route *route
             (old->tls != NULL &&
              (is_wider || spec->tls == NULL || spec->tls->termination != old->tls->termination ||
               spec->tls->insecure != old->tls->insecure))) {
+            mem_free((void *)near);
             return true;
         }
         meets |= route_serves_content(old);
     }
+    mem_free((void *)near);
     return meets && !has_sound_targets(after, route);
 }
 
 /* `scans` counts the new routes that were compared with each host. */
-static enum rivalry rivalry_in_table(const struct preview *after, const Skein__Route *route,
-                                     const struct route_table *table, const char *own,
-                                     json_t *scans)
+static enum rivalry rivalry_in_table(struct suspect_search *search, const Skein__Route *route,
+                                     const struct route_table *table, const char *own)
 {
+    const struct preview *after = search->after;
+    json_t *scans = search->scans;
     enum { SCANS_MAX = 64 }; /* beyond that, one preview is cheaper */
     enum rivalry rivalry = own[0] == '*' ? TAKES_SAFELY : TAKES_NOTHING;
     char name[WIDER_HOST_SIZE];
@@ -211,7 +220,7 @@ static enum rivalry rivalry_in_table(const struct preview *after, const Skein__R
         (void)json_object_set_new_nocheck(scans, name, json_integer(count));
         bool is_wider = strcmp(name, own) != 0;
         if ((count > SCANS_MAX && host->route_count > SCANS_MAX) ||
-            may_hurt_host(after, route, host, is_wider)) {
+            may_hurt_host(search, route, host, is_wider)) {
             return MAY_HURT;
         }
         rivalry = TAKES_SAFELY;
@@ -224,9 +233,9 @@ static enum rivalry rivalry_in_table(const struct preview *after, const Skein__R
     return rivalry;
 }
 
-static enum rivalry rivalry_of(const struct preview *after, const struct admin_change *change,
-                               json_t *scans)
+static enum rivalry rivalry_of(struct suspect_search *search, const struct admin_change *change)
 {
+    const struct preview *after = search->after;
     const Skein__Route *route = (const void *)change->message;
     const struct object next = {
         .kind = change->kind, .id = change->id, .message = unconst(change->message)};
@@ -240,7 +249,7 @@ static enum rivalry rivalry_of(const struct preview *after, const struct admin_c
             const struct route_table *table =
                 tables[i] != NULL ? table_find(after->live, tables[i]) : NULL;
             enum rivalry rivalry = tables[i] == NULL || table != NULL
-                                       ? rivalry_in_table(after, route, table, name, scans)
+                                       ? rivalry_in_table(search, route, table, name)
                                        : TAKES_NOTHING;
             worst = MAX(worst, rivalry);
         }
@@ -255,7 +264,7 @@ static void find_new_rivals(void *state)
     for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
         if (change->kind->descriptor == &skein__route__descriptor && change->message != NULL &&
             objects_find(after->objects, change->kind, change->id) == NULL) {
-            enum rivalry rivalry = rivalry_of(after, change, search->scans);
+            enum rivalry rivalry = rivalry_of(search, change);
             search->rivals[search->rival_count] = change;
             search->rival_count += rivalry != TAKES_NOTHING;
             search->has_suspects |= rivalry == MAY_HURT;
@@ -752,6 +761,7 @@ struct suspect_search *suspects_new(struct preview *before, struct preview *afte
 void suspects_free(struct suspect_search *search)
 {
     json_decref(search->hosts);
+    indexed_hosts_free(search->indexed);
     json_decref(search->scans);
     mem_free((void *)search->rivals);
     json_decref(search->losses.backends);

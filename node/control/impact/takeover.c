@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "node/base/work_count.h"
+#include "node/control/impact/lead_index.h"
 #include "node/control/impact/protection_rules.h"
 #include "node/control/impact/wider_exposure.h"
 #include "node/control/routing/routing_claims.h"
@@ -34,7 +35,8 @@ enum {
     WORK_PER_ITEM = 20 * 1000,    /* of the cursor */
     COMPARE_WORK = 3,             /* for each route of a comparison that the paths decide */
     VISIT_WORK = 150,
-    LOAD_WORK = 300, /* to load one route into a dry run */
+    SEARCH_WORK = 200, /* to look up the routes that may preempt a pair */
+    LOAD_WORK = 300,   /* to load one route into a dry run */
     LISTENER_ROUTES_MAX = 2000,
 };
 
@@ -64,7 +66,8 @@ struct host_view {
     bool refuses_plaintext;   /* some route does */
     struct proxy_rule *rules; /* parallel to the candidates; NULL until the view is compiled */
     struct matchers matchers;
-    size_t match_work; /* for reading all paths and conditions */
+    struct lead_index *leads; /* of the candidates, once the view is compiled */
+    size_t match_work;        /* for reading all paths and conditions */
     size_t condition_count;
     UT_hash_handle hh;
 };
@@ -105,6 +108,7 @@ struct finder {
     /* Where compare_sides has paused; `guards` is NULL if it has not: */
     const struct candidate **guards; /* the routes of the first side that restrict access */
     size_t guard_count;
+    struct lead_index *guard_leads;
     size_t next[2];
     size_t next_pair;
     bool pairs_all;
@@ -300,6 +304,10 @@ static void compile_view(struct finder *finder, struct host_view *view)
         selector->matcher = matcher;
         selector->lead = path_lead_of(matcher->rule->path, matcher->rule->path_type);
     }
+    view->leads = lead_index_new(count);
+    for (size_t i = 0; i < count; i++) {
+        lead_index_add(view->leads, &view->candidates[i].selector);
+    }
     mem_free(from);
 }
 
@@ -373,12 +381,48 @@ static bool misses_exact_path(struct finder *finder, const struct matcher *expre
     return misses;
 }
 
+/* Whether a third route of this side takes all requests that the pair has in common. */
+static bool is_preempted(struct finder *finder, size_t side)
+{
+    const struct host_view *view = finder->sides[side];
+    const struct candidate *own = finder->pair[side];
+    const struct candidate *other = finder->pair[1 - side];
+    struct lead_set *rivals = lead_index_covering(view->leads, &own->selector, &other->selector);
+    bool found = false;
+    for (size_t i = lead_set_next(rivals, 0); !found && i < view->count && finder->proof_left > 0;
+         i = lead_set_next(rivals, i + 1)) {
+        const struct candidate *rival = &view->candidates[i];
+        (void)spend(finder, COMPARE_WORK + rival->work);
+        found = selector_preempts(&rival->selector, &own->selector, &other->selector) &&
+                !(side == 1 && other->restricts && !diverts(other->selector.spec) &&
+                  diverts(rival->selector.spec));
+    }
+    mem_free(rivals);
+    return found;
+}
+
+/* `route` may be NULL. */
+static const struct candidate *find_candidate(const struct host_view *view,
+                                              const struct route *route)
+{
+    for (int stays = 0; route != NULL && stays <= 1; stays++) {
+        const struct candidate key = {.route = route, .stays = stays};
+        const struct candidate *found =
+            bsearch(&key, view->candidates, view->count, sizeof(key), compare_candidates);
+        if (found != NULL && found->route == route) {
+            return found;
+        }
+    }
+    return NULL;
+}
+
 enum takeover_evidence takeover_check(const struct takeover *takeover)
 {
     struct finder *finder = takeover->finder;
     if (finder->evidence != MOVE_UNCHECKED) {
         return finder->evidence;
     }
+    (void)spend(finder, SEARCH_WORK);
     struct sample_search samples = {
         .host = takeover->to->host->name, .visit = try_witness, .context = finder};
     for (size_t side = 0; side < 2; side++) {
@@ -389,18 +433,12 @@ enum takeover_evidence takeover_check(const struct takeover *takeover)
             return finder->evidence = MOVE_IMPOSSIBLE;
         }
         samples.selectors[side] = samples.selectors[2 + side] = &own->selector;
-        for (size_t i = 0; i < finder->sides[side]->count && finder->proof_left > 0; i++) {
-            const struct candidate *rival = &finder->sides[side]->candidates[i];
-            (void)spend(finder, COMPARE_WORK + rival->work);
-            if (selector_preempts(&rival->selector, &own->selector, &other->selector) &&
-                !frees_spellings(finder->pair[0], finder->pair[1]) &&
-                !(side == 1 && other->restricts && !diverts(other->selector.spec) &&
-                  diverts(rival->selector.spec))) {
-                return finder->evidence = MOVE_IMPOSSIBLE;
-            }
-            if (rival->route == other->counterpart) {
-                samples.selectors[2 + side] = &rival->selector;
-            }
+        if (!frees_spellings(finder->pair[0], finder->pair[1]) && is_preempted(finder, side)) {
+            return finder->evidence = MOVE_IMPOSSIBLE;
+        }
+        const struct candidate *twin = find_candidate(finder->sides[side], other->counterpart);
+        if (twin != NULL) {
+            samples.selectors[2 + side] = &twin->selector;
         }
     }
     if (paths_diverge(finder)) {
@@ -435,15 +473,20 @@ static void visit(struct finder *finder, enum takeover_kind kind, const struct c
 static bool view_covers(struct finder *finder, const struct host_view *view,
                         const struct candidate *inner, bool (*skips)(const Skein__RouteSpec *))
 {
-    for (size_t i = 0; view != NULL && i < view->count && finder->proof_left > 0; i++) {
-        const struct candidate *outer = &view->candidates[i];
-        if (spend(finder, outer->work + inner->work) &&
-            selector_covers(&outer->selector, &inner->selector) &&
-            (skips == NULL || !skips(outer->selector.spec))) {
-            return true;
-        }
+    if (view == NULL) {
+        return false;
     }
-    return false;
+    struct lead_set *outers = lead_index_covering(view->leads, &inner->selector, &inner->selector);
+    bool covers = false;
+    for (size_t i = lead_set_next(outers, 0); !covers && i < view->count && finder->proof_left > 0;
+         i = lead_set_next(outers, i + 1)) {
+        const struct candidate *outer = &view->candidates[i];
+        covers = spend(finder, outer->work + inner->work) &&
+                 selector_covers(&outer->selector, &inner->selector) &&
+                 (skips == NULL || !skips(outer->selector.spec));
+    }
+    mem_free(outers);
+    return covers;
 }
 
 static struct network_filter client_filter(const struct route *route)
@@ -475,6 +518,21 @@ static bool may_hurt_any(const struct finder *finder, const struct candidate *to
             finder->search->is_troubled(finder->search->context, to->route));
 }
 
+/* The index of the routes that pair_with compares. */
+static const struct lead_index *paired_leads(struct finder *finder)
+{
+    if (finder->pairs_all) {
+        return finder->sides[0]->leads;
+    }
+    if (finder->guard_leads == NULL && !finder->takeover.is_exposure) { /* that has one search */
+        finder->guard_leads = lead_index_new(finder->guard_count);
+        for (size_t i = 0; i < finder->guard_count; i++) {
+            lead_index_add(finder->guard_leads, &finder->guards[i]->selector);
+        }
+    }
+    return finder->guard_leads;
+}
+
 /* If this pauses, the same call continues it. */
 static void pair_with(struct finder *finder, struct impact_cursor *cursor,
                       const struct candidate *to, bool stays)
@@ -485,17 +543,21 @@ static void pair_with(struct finder *finder, struct impact_cursor *cursor,
     if (first == 0) {
         finder->pairs_all = may_hurt_any(finder, to);
     }
-    for (size_t i = first; i < (finder->pairs_all ? before->count : finder->guard_count); i++) {
+    size_t count = finder->pairs_all ? before->count : finder->guard_count;
+    struct lead_set *near = lead_index_overlapping(paired_leads(finder), &to->selector);
+    for (size_t i = lead_set_next(near, first); i < count; i = lead_set_next(near, i + 1)) {
         const struct candidate *from =
             finder->pairs_all ? &before->candidates[i] : finder->guards[i];
         if (i > first && !continues_after_work(finder, cursor)) {
             finder->next_pair = i;
+            mem_free(near);
             return;
         }
         if (stays && from->stays) {
             break; /* so do all later ones */
         }
         if (!spend(finder, from->work + to->work)) {
+            mem_free(near);
             return;
         }
         if (finder->cover != NULL &&
@@ -509,6 +571,7 @@ static void pair_with(struct finder *finder, struct impact_cursor *cursor,
             visit(finder, TAKEOVER_REQUESTS, from, to);
         }
     }
+    mem_free(near);
     if (!to->stays && to->counterpart != NULL &&
         network_filter_widens(client_filter(to->counterpart), client_filter(to->route)) &&
         !view_covers(finder, before, to, route_is_default_denial)) {
@@ -521,6 +584,7 @@ static void end_comparison(struct finder *finder)
     mem_free((void *)finder->guards);
     finder->guards = NULL;
     finder->guard_count = 0;
+    MEM_FREE(finder->guard_leads);
     finder->next_pair = 0;
     for (size_t i = 0; i < 2; i++) {
         dry_run_free(finder->runs[i]);
@@ -888,6 +952,7 @@ void takeovers_deinit(struct takeover_search *search)
         struct host_view *view = finder->views;
         HASH_DEL(finder->views, view);
         matchers_deinit(&view->matchers);
+        mem_free(view->leads);
         mem_free(view->candidates);
         mem_free(view);
     }

@@ -274,6 +274,20 @@ def test_a_large_host_is_checked_or_reported(site):
     site.write({})
 
 
+@pytest.mark.scale
+def test_distinct_paths_of_a_large_host_are_not_compared_in_pairs(site):
+    """Long paths count much, so all pairs would be beyond the limit of the check."""
+    def denials(letter: str) -> Specs:
+        return {f"r{i}": {"path": f"/{letter}{i}/{'x' * 1000}", **DENY} for i in range(1200)}
+
+    site.write(denials("p"))
+    moved = [document(name, spec) for name, spec in denials("q").items()]
+    hole = document("hole", {"path": "/p700"})
+    (warning,) = site.api.apply([*moved, hole], "?dryRun").json()["warnings"]
+    assert "default/r700" in warning and "default/hole" in warning
+    site.write({})
+
+
 def test_the_limit_of_the_check_is_a_count(site):
     """The expression needs thousands of steps to miss each path, and its length makes them count much."""
     costly = document("costly", regex("/(a|aa)*(b|" + "c" * 900 + ")", priority=1))
