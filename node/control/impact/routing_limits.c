@@ -7,6 +7,7 @@
 #include "node/base/capability.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/compile/admission.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
 #include "node/vip/claim.h"
@@ -48,11 +49,11 @@ static struct limited_set *use_set(struct limited_set **sets, const struct kind 
  * tenant could use up the limit of any host.
  */
 static struct limited_set *use_route_set(struct limited_set **sets, const char *host,
-                                         const struct object *route)
+                                         const char *route_id)
 {
-    const char *namespace_ = route->message->metadata->namespace_;
-    struct limited_set *set =
-        use_set(sets, route->kind, mem_printf("host %s in namespace %s", host, namespace_));
+    struct limited_set *set = use_set(
+        sets, kind_by_name("Route"),
+        mem_printf("host %s in namespace %.*s", host, (int)strcspn(route_id, "/"), route_id));
     set->limit = HOST_ROUTES_MAX;
     return set;
 }
@@ -62,16 +63,15 @@ static void count_stored_routes(struct limited_set **sets, const struct host *ho
                                 const char *label)
 {
     if (host == NULL || host->routes == NULL ||
-        use_route_set(sets, label, route_object(host->routes))->stored != 0) {
+        use_route_set(sets, label, host->routes->id)->stored != 0) {
         return;
     }
     struct limited_set *set = NULL;
     const char *previous = "";
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
-        const char *namespace_ = route_object(route)->message->metadata->namespace_;
-        if (set == NULL || strcmp(namespace_, previous) != 0) {
-            set = use_route_set(sets, label, route_object(route));
-            previous = namespace_;
+        if (set == NULL || !admission_same_namespace(route->id, previous)) {
+            set = use_route_set(sets, label, route->id);
+            previous = route->id;
         }
         set->stored++;
     }
@@ -89,7 +89,7 @@ static void count_route(const struct routing *routing, const struct object *rout
         if (table != NULL || names[i] == NULL) {
             count_stored_routes(sets, host_find(routing, table, host), label);
         }
-        use_route_set(sets, label, route)->growth += growth;
+        use_route_set(sets, label, route->id)->growth += growth;
         mem_free(label);
     }
 }

@@ -10,7 +10,9 @@
 #include "node/base/mem.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/compile/admission.h"
 #include "node/control/compile/compile_match.h"
+#include "node/control/compile/path_lead.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
@@ -288,8 +290,14 @@ static struct route *route_join_table(struct routing *routing, const struct obje
     size_t target_count = MIN(spec->n_to, (size_t)PROXY_TARGETS_MAX);
     size_t pool_count = target_count + services.count;
     size_t id_size = strlen(object->id) + 1;
-    struct route *route = mem_new(sizeof(*route) + pool_count * sizeof(struct pool *) + id_size);
+    struct path_lead lead = {.text = ""};
+    if (spec->tls != NULL && spec->path != NULL) {
+        lead = path_lead_of(spec->path, compile_path_type(spec));
+    }
+    struct route *route =
+        mem_new(sizeof(*route) + pool_count * sizeof(struct pool *) + id_size + lead.len + 1);
     route->id = memcpy(&route->pools[pool_count], object->id, id_size);
+    memcpy(unconst(route_tls_lead(route)), lead.text, lead.len);
     route->is_packed = routing->objects != NULL;
     if (route->is_packed) {
         route->routing = routing;
@@ -311,6 +319,7 @@ static struct route *route_join_table(struct routing *routing, const struct obje
     route->host = host_use(routing, table, host->name);
     DL_APPEND(route->host->routes, route);
     route->host->route_count++;
+    route->host->may_be_shared |= !admission_same_namespace(route->host->routes->id, route->id);
     mark_host(routing, route->host);
     route_shards_add(routing, route);
     route_tls_add(routing, route);
@@ -354,6 +363,16 @@ static struct route *route_join_host(struct routing *routing, const struct objec
     return last;
 }
 
+/* Whether a preview gets the very Route that the live index has validated. */
+static bool is_known_valid(const struct routing *routing, const struct object *object)
+{
+    const struct route *live =
+        routing->live != NULL ? route_entry(routing->live, object->id, NULL) : NULL;
+    return live != NULL && route_extra(live)->refusal == NULL &&
+           route_spec(route_object(live)) == route_spec(object) &&
+           route_object(live)->message->metadata == object->message->metadata;
+}
+
 static void route_add(struct routing *routing, const struct object *object)
 {
     const Skein__RouteSpec *spec = route_spec(object);
@@ -361,7 +380,7 @@ static void route_add(struct routing *routing, const struct object *object)
         unadmitted_forget(routing);
         return;
     }
-    char *refusal = unsupported_refusal(object);
+    char *refusal = is_known_valid(routing, object) ? NULL : unsupported_refusal(object);
     enum match_extent extent = refusal != NULL ? route_refusal_extent(spec) : EXTENT_EXACT;
     lists_add_user(routing, object);
     char *lacks_list = lists_refusal(routing, object, &extent);

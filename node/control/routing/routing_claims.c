@@ -192,6 +192,10 @@ static bool joins_claimed_host(const struct routing *routing, const struct objec
             own = route_next_table(own);
         }
         const struct route *rival = host != NULL && own == NULL ? host->routes : NULL;
+        if (rival != NULL && !host->may_be_shared &&
+            admission_same_namespace(rival->id, next->id)) {
+            continue;
+        }
         for (; rival != NULL; rival = rival->next) {
             if (rival->admitted && !admission_same_namespace(rival->id, next->id)) {
                 return true;

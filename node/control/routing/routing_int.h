@@ -31,7 +31,7 @@
 /* Nodes hold a route and a host for every site of the cluster, also for those that others own: what
  * few of them need has memory of its own. */
 struct route {
-    const char *id;
+    const char *id; /* the text of route_tls_lead follows */
     union {
         const struct object *held;     /* see route_object */
         const struct routing *routing; /* with is_packed */
@@ -45,6 +45,8 @@ struct route {
     bool is_packed : 1;
     bool admitted : 1;
     bool terminates_tls : 1;
+    bool requires_tls : 1; /* with terminates_tls: it refuses plaintext requests */
+    bool has_client_auth : 1;
     bool refused : 1; /* this version cannot carry out the route or an object that it depends on */
     bool is_foreign : 1;         /* the host belongs to another namespace, and the log says so */
     bool active : 1;             /* its pools count it as compiled here; while there are Shards */
@@ -85,14 +87,22 @@ struct host {
     struct host_place *place;  /* NULL: there are no Shards */
     UT_hash_handle hh;         /* by name */
     uint32_t route_count;
+    uint32_t tls_route_count; /* with terminates_tls */
     bool marked;
     bool served;                  /* the data plane has rules of it */
     bool is_split;                /* it is in PROXY_TABLE_HTTP and PROXY_TABLE_HTTPS */
     bool has_local_copy;          /* see proxy_on_demand.h */
     bool has_new_restriction : 1; /* a restricting route may take the requests of other routes */
-    bool is_urgent : 1; /* a restriction has changed, so the host does not wait for names */
+    bool is_urgent : 1;     /* a restriction has changed, so the host does not wait for names */
+    bool may_be_shared : 1; /* it has had routes of several namespaces at one time */
     char name[];
 };
+
+/* With terminates_tls: the start of the route's paths (path_lead.h), without decoding the Route. */
+static inline const char *route_tls_lead(const struct route *route)
+{
+    return route->id + strlen(route->id) + 1;
+}
 
 /* Of a host that terminates TLS: Settings and certificates matter to it. */
 struct host_tls {

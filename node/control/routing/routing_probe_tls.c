@@ -13,6 +13,8 @@
 struct probe_route {
     uintptr_t key; /* the address of the element of route->pools */
     const struct route *route;
+    bool uses_tls;      /* a Stream route sends plaintext, as an Edge route does */
+    uint32_t tls_count; /* of the whole table; valid only in its first item */
     UT_hash_handle hh;
 };
 
@@ -31,6 +33,11 @@ static bool is_relay(const struct route *route)
     return route_tls_relays(route_spec(route_object(route))->tls);
 }
 
+static uint32_t count_tls_routes(const struct pool *pool)
+{
+    return pool->extra->probe_routes != NULL ? pool->extra->probe_routes->tls_count : 0;
+}
+
 void probe_route_add(const struct route *route)
 {
     if (!is_relay(route) && !is_reencrypt(route)) {
@@ -40,8 +47,10 @@ void probe_route_add(const struct route *route)
         struct probe_route *use = mem_new(sizeof(*use));
         use->key = (uintptr_t)&route->pools[i];
         use->route = route;
+        use->uses_tls = is_passthrough(route) || is_reencrypt(route);
         (void)pool_extend(route->pools[i]);
         HASH_ADD(hh, route->pools[i]->extra->probe_routes, key, sizeof(use->key), use);
+        route->pools[i]->extra->probe_routes->tls_count += use->uses_tls;
     }
 }
 
@@ -53,7 +62,11 @@ void probe_route_remove(const struct route *route)
         struct probe_route *use = NULL;
         HASH_FIND(hh, pool->extra->probe_routes, &key, sizeof(key), use);
         if (use != NULL) {
+            uint32_t tls_count = count_tls_routes(pool) - use->uses_tls;
             HASH_DEL(pool->extra->probe_routes, use);
+            if (pool->extra->probe_routes != NULL) {
+                pool->extra->probe_routes->tls_count = tls_count;
+            }
             mem_free(use);
         }
     }
@@ -89,17 +102,6 @@ static const struct route *oldest_route(const struct pool *pool,
 bool pool_has_relay(const struct pool *pool)
 {
     return oldest_route(pool, is_relay) != NULL;
-}
-
-/* A Stream route sends plaintext, as an Edge route does. */
-static size_t count_tls_routes(const struct pool *pool)
-{
-    size_t count = 0;
-    for (const struct probe_route *use = pool->extra->probe_routes; use != NULL;
-         use = use->hh.next) {
-        count += is_passthrough(use->route) || is_reencrypt(use->route);
-    }
-    return count;
 }
 
 bool probe_uses_traffic_port(const struct pool *pool, const Skein__HealthCheck *check)

@@ -58,6 +58,9 @@ void route_tls_add(struct routing *routing, struct route *route)
         return;
     }
     route->terminates_tls = route_tls_terminates(tls);
+    route->requires_tls = !route_accepts_plaintext(route_spec(route_object(route)));
+    route->has_client_auth = tls->client_auth != NULL;
+    route->host->tls_route_count += route->terminates_tls;
     if (tls->certificate != NULL) {
         char id[OBJECT_ID_MAX + 1];
         (void)snprintf(id, sizeof(id), "%s/%s", route_object(route)->message->metadata->namespace_,
@@ -79,6 +82,7 @@ void route_tls_add(struct routing *routing, struct route *route)
 void route_tls_remove(struct routing *routing, struct route *route)
 {
     struct route_extra *extra = route->extra;
+    route->host->tls_route_count -= route->terminates_tls;
     if (extra == NULL) {
         return;
     }

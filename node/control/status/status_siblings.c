@@ -7,6 +7,8 @@
 #include "admin/server/show.h"
 #include "node/base/mem.h"
 #include "node/control/compile/admission.h"
+#include "node/control/compile/compile_match.h"
+#include "node/control/compile/path_lead.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/hidden_https.h"
@@ -15,6 +17,7 @@
 #include "proto/validate/route_tls.h"
 
 #include <string.h>
+#include <strings.h>
 
 /* These limit the cost of one status on a large host. */
 enum { VISITED_MAX = 1024, COMPARED_MAX = 32 };
@@ -34,6 +37,9 @@ static bool requires_certificate(const Skein__RouteTls *tls)
 /* Returns the problem (mem_free), or NULL. The sibling terminates TLS. */
 static char *compare(const Skein__RouteSpec *spec, const struct route *sibling)
 {
+    if (!sibling->has_client_auth && (spec->tls != NULL || !sibling->requires_tls)) {
+        return NULL; /* the usual case needs no decoding */
+    }
     const Skein__RouteSpec *other = route_spec(route_object(sibling));
     const char *own = NULL;
     const char *theirs = NULL;
@@ -62,7 +68,7 @@ static char *find_stronger_sibling(const struct route *entry, const Skein__Route
     char *problem = NULL;
     const char *first = NULL;
     size_t compared = 0;
-    const struct route *at = entry->host->routes;
+    const struct route *at = entry->host->tls_route_count != 0 ? entry->host->routes : NULL;
     for (size_t i = 0; at != NULL && i < VISITED_MAX && compared < COMPARED_MAX;
          i++, at = at->next) {
         if (at != entry && at->terminates_tls && at->admitted && !at->refused &&
@@ -80,18 +86,26 @@ static char *find_stronger_sibling(const struct route *entry, const Skein__Route
     return problem;
 }
 
+static bool may_overlap(struct path_lead lead, const char *other)
+{
+    return strncasecmp(lead.text, other, strnlen(other, lead.len)) == 0;
+}
+
 /* Returns the TLS route that loses HTTPS requests to the plain one, or NULL. A route of the same
  * namespace is preferred. */
 static const struct route *find_hidden(const struct route *entry, const Skein__RouteSpec *spec)
 {
     if (!entry->admitted || (route_protocols(entry) & BUILTIN_HTTPS) == 0 ||
-        entry->host->route_count == 1) {
+        entry->host->tls_route_count == 0) {
         return NULL;
     }
+    const struct path_lead lead =
+        path_lead_of(spec->path != NULL ? spec->path : "/", compile_path_type(spec));
     const struct route *hidden = NULL;
     const struct route *at = entry->host->routes;
     for (size_t i = 0; at != NULL && i < VISITED_MAX; i++, at = at->next) {
-        if (at->terminates_tls && route_takes_requests(at, BUILTIN_HTTPS)) {
+        if (at->terminates_tls && may_overlap(lead, route_tls_lead(at)) &&
+            route_takes_requests(at, BUILTIN_HTTPS)) {
             const Skein__RouteSpec *other = route_spec(route_object(at));
             if (!route_tls_relays(other->tls) && route_may_hide(spec, other)) {
                 hidden = at;

@@ -81,6 +81,9 @@ static int check_shared_hosts(const struct route *entry, const struct admin_chan
         return RC_OK;
     }
     for (; entry != NULL; entry = route_extra(entry)->sibling) {
+        if (!entry->host->may_be_shared) {
+            continue;
+        }
         for (const struct route *at = entry->host->routes; at != NULL; at = at->next) {
             if (at->admitted && !admission_same_namespace(at->id, change->id) &&
                 tls_claims_of(route_spec(route_object(at))->tls) != 0) {

@@ -423,13 +423,16 @@ static bool inherits_identity(const struct rule *rule, const struct proxy_rule *
 
 /* A route with match.clients usually bypasses the login of another route to the same application,
  * so it removes the identity headers of its namespace. The first such rule owns the shared set. */
-static void inherit_identity(struct rules *rules, const struct proxy_rule *from, uint32_t first)
+static void inherit_identity(struct rules *rules, const struct proxy_rule *from, uint32_t first,
+                             bool *is_done)
 {
     const struct rule *owner = &rules->rules[first];
     struct guarded_headers names = {0};
     for (uint32_t i = 0; i < rules->count; i++) {
         const struct rule *rule = &rules->rules[i];
-        if (rule->policy != NULL && rule->policy->auth_id != 0 && in_same_namespace(owner, rule)) {
+        bool is_sibling = in_same_namespace(owner, rule);
+        is_done[i] |= is_sibling;
+        if (is_sibling && rule->policy != NULL && rule->policy->auth_id != 0) {
             guarded_headers_add_identities(&names, &rule->policy->guarded);
         }
     }
@@ -443,6 +446,21 @@ static void inherit_identity(struct rules *rules, const struct proxy_rule *from,
             rule->policy->guarded.has_identity = true;
         }
     }
+}
+
+static void inherit_identities(struct rules *rules, const struct proxy_rule *from)
+{
+    if (rules->matcher_count == 0) {
+        return;
+    }
+    bool *is_done = mem_array(rules->count, sizeof(*is_done));
+    for (uint32_t i = 0; i < rules->count; i++) {
+        const struct rule *rule = &rules->rules[i];
+        if (!is_done[i] && rule->has_guarded_sibling && inherits_identity(rule, &from[i])) {
+            inherit_identity(rules, from, i, is_done);
+        }
+    }
+    mem_free(is_done);
 }
 
 /* A browser sends the cookies of auth.oidc to every path of the host, whoever owns it. */
@@ -506,13 +524,7 @@ int rules_init(struct rules *rules, struct catalog *catalog, const struct proxy_
         rules->matcher_count += from[i].match != NULL;
     }
     mark_guarded_siblings(rules);
-    for (uint32_t i = 0; i < rules->count; i++) {
-        const struct rule *rule = &rules->rules[i];
-        if (rule->has_guarded_sibling && inherits_identity(rule, &from[i]) &&
-            (rule->policy == NULL || rule->policy->guarded.inherited == NULL)) {
-            inherit_identity(rules, from, i);
-        }
-    }
+    inherit_identities(rules, from);
     hide_sessions(rules);
     rules->index = index_new(rules, from);
     return RC_OK;
