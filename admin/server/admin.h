@@ -62,6 +62,9 @@ struct admin_ops {
     /* NULL when there is none. Valid until control returns to the loop. status is up to date. */
     const struct object *(*find)(void *ctx, const struct kind *kind, const char *id);
 
+    /* The same without a Route's status.effective, which can be large. May be NULL. */
+    const struct object *(*find_brief)(void *ctx, const struct kind *kind, const char *id);
+
     /* By id, from the first that is not below `from`, until visit returns false. Only an Endpoint,
      * without its status, outlives visit. */
     void (*each_from)(void *ctx, const struct kind *kind, const char *from,

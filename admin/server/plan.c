@@ -318,9 +318,10 @@ static bool same_bytes(const struct kind *kind, const struct object_message *a,
     return same;
 }
 
-/* Every field in which what is to be stored differs from what is. */
+/* Every field in which what is to be stored differs from what is. Without `is_shown`, only whether
+ * the result is empty counts. */
 static json_t *stored_diff(const struct kind *kind, const struct object *present,
-                           const struct object_message *message)
+                           const struct object_message *message, bool is_shown)
 {
     if (present != NULL && same_bytes(kind, present->message, message)) {
         return json_array();
@@ -328,7 +329,7 @@ static json_t *stored_diff(const struct kind *kind, const struct object *present
     json_t *before = present != NULL ? stored_form(kind, present->message) : NULL;
     json_t *after = stored_form(kind, message);
     json_t *diff = object_diff(before, after);
-    if (present != NULL) {
+    if (present != NULL && (is_shown || json_array_size(diff) == 0)) {
         add_secret_change(kind, present->message, message, diff);
         object_diff_unknown(&present->message->base, &message->base, diff);
     }
@@ -378,7 +379,7 @@ static void plan_put(struct planner *planner, const struct plan_request *request
                      struct plan_result *result)
 {
     CRASH_SCOPE(request->crash_subject);
-    const struct object *present = view_find(planner->view, request->kind, request->id);
+    const struct object *present = view_find_brief(planner->view, request->kind, request->id);
     const struct object_message *message = complete(planner, request, present);
     if (!planner->requests->restores) {
         plan_check_placeholders(request, planner->plan->ignores_secrets ? NULL : present,
@@ -391,7 +392,7 @@ static void plan_put(struct planner *planner, const struct plan_request *request
         return;
     }
     json_t *diff = present != NULL || planner->plan->with_diff
-                       ? stored_diff(request->kind, present, message)
+                       ? stored_diff(request->kind, present, message, planner->plan->with_diff)
                        : NULL;
     result->action = present == NULL ? PLAN_CREATED : PLAN_UNCHANGED;
     if (present == NULL || json_array_size(diff) > 0) {
@@ -486,7 +487,7 @@ static void note_route(struct plan *plan, const struct object_message *message, 
 /* A write that prunes a Backend may also move routes away from it. */
 static void note_moved(struct planner *planner, const struct plan_request *request)
 {
-    const struct object *present = view_find(planner->view, request->kind, request->id);
+    const struct object *present = view_find_brief(planner->view, request->kind, request->id);
     if (present != NULL) {
         note_route(planner->plan, present->message, 1);
     }
@@ -539,7 +540,7 @@ json_t *plan_left(const struct plan *plan, const struct plan_requests *requests,
 static int plan_delete(struct planner *planner, const struct plan_request *request,
                        struct plan_result *result, struct err_info *err)
 {
-    const struct object *present = view_find(planner->view, request->kind, request->id);
+    const struct object *present = view_find_brief(planner->view, request->kind, request->id);
     if (kind_is_backend(request->kind) && (present != NULL || planner->plan->repeats)) {
         add_extra(planner->plan, request->kind, request->id, ADMIN_LIST);
     }
@@ -581,7 +582,7 @@ static void check_changes(struct planner *planner, const struct plan_request *re
         if (!has_patterns && !planner->is_mixed) {
             continue;
         }
-        const struct object *stored = view_find(planner->view, change->kind, change->id);
+        const struct object *stored = view_find_brief(planner->view, change->kind, change->id);
         size_t mark =
             faults_enter(&faults, change->kind == request->kind ? "spec" : "spec.endpoints");
         if (has_patterns) {

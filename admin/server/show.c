@@ -44,6 +44,13 @@ const struct object *view_find(const struct view *view, const struct kind *kind,
     return view->ops->find(view->ctx, kind, id);
 }
 
+const struct object *view_find_brief(const struct view *view, const struct kind *kind,
+                                     const char *id)
+{
+    return view->ops->find_brief != NULL ? view->ops->find_brief(view->ctx, kind, id)
+                                         : view_find(view, kind, id);
+}
+
 void view_each(const struct view *view, const struct kind *kind, const char *from,
                bool (*visit)(void *arg, const struct object *object), void *arg)
 {

@@ -30,6 +30,9 @@ bool kind_is_token(const struct kind *kind);
 const char *endpoint_backend_id(const char *id, char out[OBJECT_ID_MAX + 1]);
 
 const struct object *view_find(const struct view *view, const struct kind *kind, const char *id);
+/* For an object whose status is not shown; see admin_ops. */
+const struct object *view_find_brief(const struct view *view, const struct kind *kind,
+                                     const char *id);
 
 /* Objects of a kind from the first id not below `from` ("" or NULL: all), in ascending order. */
 void view_each(const struct view *view, const struct kind *kind, const char *from,

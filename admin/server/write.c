@@ -276,7 +276,7 @@ static void put_warnings(const struct write *write, const struct plan_result *re
         lines = json_incref(result->warnings);
     } else if (result->action != PLAN_SKIPPED) {
         const struct object *object =
-            view_find(&write->call->admin->view, result->kind, result->id);
+            view_find_brief(&write->call->admin->view, result->kind, result->id);
         lines = object != NULL ? show_concerns(object) : NULL;
     }
     if (lines == NULL) {

@@ -77,7 +77,7 @@ static void flush_for_status(struct node *node, const struct kind *kind)
     }
 }
 
-static const struct object *op_find(void *ctx, const struct kind *kind, const char *id)
+static const struct object *op_find_brief(void *ctx, const struct kind *kind, const char *id)
 {
     struct node *node = ctx;
     flush_for_status(node, kind);
@@ -88,11 +88,22 @@ static const struct object *op_find(void *ctx, const struct kind *kind, const ch
     return objects_stored(object);
 }
 
+static const struct object *op_find(void *ctx, const struct kind *kind, const char *id)
+{
+    const struct node *node = ctx;
+    const struct object *stored = op_find_brief(ctx, kind, id);
+    if (stored != NULL) {
+        policies_show_effective(objects_find(node->control.objects, kind, id));
+    }
+    return stored;
+}
+
 static bool visit_with_status(struct node *node, const struct object *object, object_visit visit,
                               void *arg)
 {
     bool is_asked_for = object->message->status != NULL; /* by op_find, in this turn */
     fill_status(node, object);
+    policies_show_effective(object);
     bool goes_on = visit(arg, objects_stored(object));
     if (!is_asked_for) {
         objects_drop_status(node->control.objects, object);
@@ -453,6 +464,7 @@ static int op_explain(void *ctx, const json_t *question, const char *scope, json
 const struct admin_ops node_admin_ops = {
     .is_compiling = op_is_compiling,
     .find = op_find,
+    .find_brief = op_find_brief,
     .each_from = op_each_from,
     .each_stored = op_each_stored,
     .count = op_count,

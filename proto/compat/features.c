@@ -53,6 +53,7 @@ static const struct feature {
     const char
         *with; /* the path of a message or a true boolean that must be set as well, or NULL */
 } features[] = {
+#include "node/base/check.h"
 #include "proto/fields.inc"
     {"0.2.0", "Backend", "healthCheck.host", "*_*"},
     {"0.2.0", "Backend", "tls.clientCertificate", LONG_LABEL},
@@ -315,15 +316,45 @@ static void require(const struct feature *feature, const char *text, struct requ
     }
 }
 
+enum { FEATURE_DEPTH_MAX = 8 };
+
+/* The features after BASELINE, with the fields of their paths. */
+static struct resolved_feature {
+    const struct feature *feature;
+    const ProtobufCMessageDescriptor *kind;
+    const ProtobufCFieldDescriptor *path[FEATURE_DEPTH_MAX + 1]; /* ends with NULL */
+} resolved[ARRAY_LEN(features)];
+static size_t resolved_count;
+
+__attribute__((constructor)) static void resolve_features(void)
+{
+    for (const struct feature *at = features; at < features + ARRAY_LEN(features); at++) {
+        if (at->path[0] == '\0' || !version_is_older(BASELINE, at->since)) {
+            continue;
+        }
+        struct resolved_feature *row = &resolved[resolved_count++];
+        row->feature = at;
+        row->kind = kind_by_name(at->kind)->descriptor;
+        const ProtobufCFieldDescriptor *field = json_find_field(row->kind, "spec", strlen("spec"));
+        const char *rest = at->path;
+        for (size_t depth = 0; *rest != '\0'; depth++) {
+            size_t len = strcspn(rest, ".");
+            field = json_find_field(field->descriptor, rest, len);
+            ASSERT(field != NULL && depth < FEATURE_DEPTH_MAX);
+            row->path[depth] = field;
+            rest += len + (rest[len] == '.');
+        }
+    }
+}
+
 /* Follows `path` in the message itself, because building JSON for each write would be slow. */
 static void require_uses(const struct feature *feature, const ProtobufCMessage *message,
-                         const char *path, struct requirement *need)
+                         const ProtobufCFieldDescriptor *const *path, struct requirement *need)
 {
-    size_t len = strcspn(path, ".");
-    const ProtobufCFieldDescriptor *field = json_find_field(message->descriptor, path, len);
+    const ProtobufCFieldDescriptor *field = path[0];
     size_t count = 0;
-    const void *values = field != NULL ? message_field_values(message, field, &count) : NULL;
-    for (size_t i = path[len] == '\0' ? feature->after : 0; i < count; i++) {
+    const void *values = message_field_values(message, field, &count);
+    for (size_t i = path[1] == NULL ? feature->after : 0; i < count; i++) {
         const char *text = "";
         char duration[DURATION_TEXT_MAX];
         if (field->type == PROTOBUF_C_TYPE_STRING) {
@@ -335,10 +366,10 @@ static void require_uses(const struct feature *feature, const ProtobufCMessage *
                 protobuf_c_enum_descriptor_get_value(field->descriptor, ((const int *)values)[i]);
             text = value != NULL ? value->name : "";
         }
-        if (path[len] == '\0') {
+        if (path[1] == NULL) {
             require(feature, text, need);
         } else if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
-            require_uses(feature, ((ProtobufCMessage *const *)values)[i], path + len + 1, need);
+            require_uses(feature, ((ProtobufCMessage *const *)values)[i], path + 1, need);
         }
     }
 }
@@ -358,22 +389,6 @@ static bool is_set_at(const ProtobufCMessage *message, const char *path)
     return is_set_at(*(ProtobufCMessage *const *)values, path + len + 1);
 }
 
-static void require_field(const struct kind *kind, const ProtobufCMessage *spec,
-                          const ProtobufCFieldDescriptor *field, struct requirement *need)
-{
-    char name[JSON_NAME_MAX];
-    size_t len = strlen(json_field_name(field, name));
-    for (size_t i = 0; i < ARRAY_LEN(features); i++) {
-        const struct feature *feature = &features[i];
-        if (feature->path[0] == name[0] && strncmp(feature->path, name, len) == 0 &&
-            strcmp(feature->kind, kind->name) == 0 && version_is_older(BASELINE, feature->since) &&
-            (feature->with == NULL || is_set_at(spec, feature->with))) {
-            require_uses(feature, spec, feature->path, need);
-        }
-    }
-}
-
-/* An object sets few of its fields, so most features need no closer look. */
 struct requirement object_requirement(const struct kind *kind, const ProtobufCMessage *message)
 {
     const ProtobufCMessage *spec = ((const struct object_message *)(const void *)message)->spec;
@@ -382,12 +397,11 @@ struct requirement object_requirement(const struct kind *kind, const ProtobufCMe
         Skein__Route route;
         need = object_requirement(kind_by_name("Route"), as_route(message, &route));
     }
-    for (unsigned i = 0; spec != NULL && i < spec->descriptor->n_fields; i++) {
-        const ProtobufCFieldDescriptor *field = &spec->descriptor->fields[i];
-        size_t count = 0;
-        (void)message_field_values(spec, field, &count);
-        if (count != 0) {
-            require_field(kind, spec, field, &need);
+    for (size_t i = 0; spec != NULL && i < resolved_count; i++) {
+        const struct feature *feature = resolved[i].feature;
+        if (resolved[i].kind == kind->descriptor &&
+            (feature->with == NULL || is_set_at(spec, feature->with))) {
+            require_uses(feature, spec, resolved[i].path, &need);
         }
     }
     return need;

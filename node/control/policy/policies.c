@@ -136,6 +136,14 @@ static Skein__RouteSpec *public_spec(const struct effective_route *effective)
     return spec;
 }
 
+void policies_show_effective(const struct object *object)
+{
+    if (objects_effective(object) != NULL && object->message->status != NULL) {
+        Skein__RouteStatus *status = (void *)object->message->status;
+        status->effective = public_spec(objects_effective(object));
+    }
+}
+
 static void fill_route_status(const struct policies *policies, const struct object *route,
                               const struct effective_route *effective)
 {
@@ -148,7 +156,6 @@ static void fill_route_status(const struct policies *policies, const struct obje
             status_append(&status->problems, &status->n_problems, mem_printf("the route %s", text));
         }
     }
-    status->effective = public_spec(effective);
     json_t *sources = find_sources(route, effective);
     status->inherited = mem_array(json_object_size(sources) + 1, sizeof(Skein__Pair *));
     for (void *at = json_object_iter(sources); at != NULL;
