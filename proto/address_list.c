@@ -8,6 +8,7 @@
 #include "node/base/byte_order.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/base/shared_value.h"
 #include "proto/codec/json.h"
 #include "proto/fault.h"
 
@@ -315,9 +316,12 @@ static void visit_reference(const struct reference_walk *walk, const struct step
     walk->visit(walk->arg, &reference);
 }
 
-static void walk_message(const struct reference_walk *walk, const ProtobufCMessage *message,
+/* Returns whether it has found a reference. */
+static bool walk_message(const struct reference_walk *walk, const ProtobufCMessage *message,
                          const struct step *outer)
 {
+    static struct shared_type without_references;
+    bool found = false;
     for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
         bool is_message = field->type == PROTOBUF_C_TYPE_MESSAGE;
@@ -327,22 +331,33 @@ static void walk_message(const struct reference_walk *walk, const ProtobufCMessa
         }
         size_t count = 0;
         const void *const *items = message_field_values(message, field, &count);
+        bool is_long = count >= SHARED_LIST_MIN;
+        if (is_long && shared_is_marked(&without_references, items)) {
+            continue;
+        }
+        bool in_field = false;
         for (size_t j = 0; j < count; j++) {
             const struct step step = {outer, field, j};
             if (is_message) {
-                walk_message(walk, items[j], &step);
+                in_field |= walk_message(walk, items[j], &step);
             } else if (cidr_is_list(items[j]) && roles_of(message, field) != 0) {
                 visit_reference(walk, &step, items[j], roles_of(message, field));
+                in_field = true;
             }
         }
+        if (is_long && !in_field) {
+            shared_mark(&without_references, items);
+        }
+        found |= in_field;
     }
+    return found;
 }
 
 void list_references_each(const ProtobufCMessage *spec, const char *owner,
                           list_reference_visit visit, void *arg)
 {
     if (spec != NULL) {
-        walk_message(&(struct reference_walk){owner, visit, arg}, spec, NULL);
+        (void)walk_message(&(struct reference_walk){owner, visit, arg}, spec, NULL);
     }
 }
 

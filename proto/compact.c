@@ -1,7 +1,7 @@
 /*
- * Messages in one block of memory; see object.h.
+ * Messages in one block of memory; see object.h and compact.h.
  */
-#include "proto/object.h"
+#include "proto/compact.h"
 
 #include "node/base/mem.h"
 
@@ -11,7 +11,18 @@
 struct block {
     char *base;
     size_t used;
+    bool may_borrow;
 };
+
+/* Returns whether the copy keeps the original pointer to this part. */
+static bool block_borrow(const struct block *block, const void *part)
+{
+    void *frozen = block->may_borrow ? shared_block_of(part) : NULL;
+    if (frozen != NULL && block->base != NULL) {
+        shared_borrow(block->base, frozen);
+    }
+    return frozen != NULL;
+}
 
 static void *block_put(struct block *block, const void *bytes, size_t len, size_t align)
 {
@@ -40,7 +51,7 @@ static void block_item(struct block *block, const ProtobufCFieldDescriptor *fiel
         return;
     }
     const void *target = *(const void *const *)from;
-    if (target == NULL || target == field->default_value) {
+    if (target == NULL || target == field->default_value || block_borrow(block, target)) {
         return; /* it was copied with the message */
     }
     copy = field->type == PROTOBUF_C_TYPE_STRING ? block_put(block, target, strlen(target) + 1, 1)
@@ -60,6 +71,9 @@ static void block_field(struct block *block, const ProtobufCFieldDescriptor *fie
     if (field->label == PROTOBUF_C_LABEL_REPEATED) {
         count = *(const size_t *)(const void *)(from + field->quantifier_offset);
         items = *(const char *const *)(const void *)items;
+        if (count != 0 && block_borrow(block, items)) {
+            return;
+        }
         char *list = count != 0 ? block_put(block, items, count * size, sizeof(void *)) : NULL;
         if (copies != NULL) {
             *(char **)(void *)copies = list;
@@ -102,6 +116,15 @@ ProtobufCMessage *message_compact(const ProtobufCMessage *message)
     struct block block = {0};
     (void)block_message(&block, message);
     block = (struct block){.base = mem_new(block.used)};
+    return block_message(&block, message);
+}
+
+void *message_share(const ProtobufCMessage *message)
+{
+    static struct shared_type messages;
+    struct block block = {.may_borrow = true};
+    (void)block_message(&block, message);
+    block = (struct block){.base = shared_new(&messages, block.used), .may_borrow = true};
     return block_message(&block, message);
 }
 

@@ -7,6 +7,7 @@
 
 #include "node/base/htpasswd.h"
 #include "node/base/mem.h"
+#include "node/base/shared_value.h"
 #include "node/base/user_text.h"
 #include "proto/header_secrets.h"
 
@@ -153,7 +154,19 @@ static void warn_of_placeholder(struct secret_visitor *visitor,
 
 char *secrets_placeholder_warning(const ProtobufCMessage *spec)
 {
+    static struct shared_type without_placeholders;
+    Skein__RouteSpec route = SKEIN__ROUTE_SPEC__INIT;
+    if (spec != NULL && spec->descriptor == route.base.descriptor) {
+        route = *(const Skein__RouteSpec *)spec;
+        spec = &route.base;
+    }
+    if (shared_is_marked(&without_placeholders, route.auth)) {
+        route.auth = NULL;
+    }
     struct secret_visitor visitor = {.visit = warn_of_placeholder};
     secrets_visit(spec, &visitor);
+    if (visitor.arg == NULL && route.auth != NULL) {
+        shared_mark(&without_placeholders, route.auth);
+    }
     return visitor.arg;
 }

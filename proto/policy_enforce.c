@@ -328,7 +328,7 @@ static struct edit_span enforce_edits(struct effective_route *route,
             mem_free(path);
         }
     }
-    return kept;
+    return kept.count == edits.count ? edits : kept; /* routes share the original list */
 }
 
 static bool cookie_rules_conflict(const Skein__CookieAttributes *a,

@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
+#include "proto/compact.h"
 #include "proto/compat/offered.h"
 #include "proto/compat/unknown.h"
 #include "proto/fault.h"
@@ -57,7 +58,9 @@ static Skein__Policy *copy_known_fields(const struct object_message *message)
         json_decref(json);
         faults_deinit(&faults);
     }
-    return copy;
+    Skein__Policy *shared = message_share(&copy->base);
+    message_free(&copy->base);
+    return shared;
 }
 
 static void read_selection(struct route_policy *policy)
@@ -96,6 +99,8 @@ struct route_policy *route_policy_new(const char *id, const struct object_messag
     }
     if (refusal != NULL || cause != NULL) {
         policy->refusal = mem_printf("Policy %s %s", id, refusal != NULL ? refusal : cause);
+    } else if (message != NULL && !message_has_unknown(&policy->message->spec->base)) {
+        shared_freeze(policy->message);
     }
     mem_free(cause);
     return policy;
@@ -104,7 +109,7 @@ struct route_policy *route_policy_new(const char *id, const struct object_messag
 static void policy_unref(struct route_policy *policy)
 {
     if (--policy->references == 0) {
-        message_free((ProtobufCMessage *)policy->message);
+        shared_unref(policy->message);
         selector_free(policy->selector);
         json_decref(policy->exceptions);
         mem_free(policy->refusal);

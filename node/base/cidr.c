@@ -9,10 +9,10 @@
 #include "node/base/hash.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
+#include "node/base/shared_value.h"
 #include "node/base/work_count.h"
 
 #include <arpa/inet.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -36,7 +36,6 @@ enum family { FAMILY_V4, FAMILY_V6, FAMILIES };
 
 struct cidr_set {
     uint32_t counts[FAMILIES];
-    _Atomic uint32_t refs;
     uint32_t list_count;
     struct range *ranges;     /* those of IPv4, then those of IPv6 */
     struct cidr_set *lists[]; /* references; these have no lists themselves */
@@ -332,10 +331,20 @@ static int own_longest(const struct cidr_set *set, enum family family, struct wi
     return position != 0 ? (int)ranges[position - 1].bits : -1;
 }
 
+static void set_deinit(void *value)
+{
+    struct cidr_set *set = value;
+    for (size_t i = 0; i < set->list_count; i++) {
+        cidr_set_free(set->lists[i]);
+    }
+    mem_free(set->ranges);
+}
+
+static struct shared_type sets = {.deinit = set_deinit};
+
 static struct cidr_set *set_new(const struct cidr *networks, size_t count, size_t list_count)
 {
-    struct cidr_set *set = mem_new(sizeof(*set) + list_count * sizeof(struct cidr_set *));
-    atomic_init(&set->refs, 1);
+    struct cidr_set *set = shared_new(&sets, sizeof(*set) + list_count * sizeof(struct cidr_set *));
     set->ranges = mem_array(count, sizeof(*set->ranges));
     for (enum family family = FAMILY_V4; family < FAMILIES; family++) {
         struct range *ranges = ranges_of(set, family);
@@ -355,30 +364,73 @@ struct cidr_set *cidr_set_from(const struct cidr *networks, size_t count)
     return set_new(networks, count, 0);
 }
 
+/* Returns the set of the leading networks that lie in one frozen block, or NULL if they are few. */
+static struct cidr_set *inherited_set(const char *const *texts, size_t count, size_t *ret_used)
+{
+    const void *block = count >= SHARED_LIST_MIN ? shared_block_of(texts[0]) : NULL;
+    size_t used = 0;
+    while (block != NULL && used < count && shared_contains(block, texts[used]) &&
+           !cidr_is_list(texts[used])) {
+        used++;
+    }
+    if (used < SHARED_LIST_MIN) {
+        return NULL;
+    }
+    *ret_used = used;
+    struct cidr_set *set = shared_find(&sets, texts, used * sizeof(*texts));
+    if (set != NULL) {
+        return set;
+    }
+    struct cidr *networks = mem_array(used, sizeof(*networks));
+    size_t valid = 0;
+    while (valid < used && cidr_parse(texts[valid], &networks[valid], NULL) == RC_OK) {
+        valid++;
+    }
+    if (valid == used) {
+        set = set_new(networks, used, 0);
+        (void)shared_attach(set, texts[0], texts, used * sizeof(*texts));
+    }
+    mem_free(networks);
+    return set;
+}
+
 int cidr_set_compile(const char *const *texts, size_t count, const char *owner,
                      struct cidr_set **ret_set, struct err_info *err)
 {
+    enum { INHERITED_MAX = 8 }; /* each part costs a search for every request */
     struct cidr *networks = mem_array(count, sizeof(*networks));
-    struct cidr_set *lists[CIDR_SET_LISTS_MAX];
-    size_t list_count = 0;
+    struct cidr_set *parts[CIDR_SET_LISTS_MAX + INHERITED_MAX];
+    size_t network_count = 0;
+    size_t part_count = 0;
+    size_t named_count = 0;
     int rc = RC_OK;
     for (size_t i = 0; rc == RC_OK && i < count; i++) {
         char id[CIDR_LIST_ID_SIZE];
-        if (!cidr_is_list(texts[i]) || list_count == CIDR_SET_LISTS_MAX) {
-            rc = cidr_parse(texts[i], &networks[i - list_count], err);
-            continue;
+        size_t used = 0;
+        struct cidr_set *part = NULL;
+        if (part_count - named_count < INHERITED_MAX) {
+            part = inherited_set(texts + i, count - i, &used);
         }
-        lists[list_count] = unconst(cidr_list_find(cidr_list_id(texts[i], owner, id)));
-        if (lists[list_count++] == NULL) {
+        if (part != NULL) {
+            parts[part_count++] = part;
+            i += used - 1;
+        } else if (!cidr_is_list(texts[i]) || named_count == CIDR_SET_LISTS_MAX) {
+            rc = cidr_parse(texts[i], &networks[network_count++], err);
+        } else if (cidr_list_find(cidr_list_id(texts[i], owner, id)) == NULL) {
             rc = err_set(err, RC_NOT_FOUND, "AddressList %s is not available", id);
+        } else {
+            parts[part_count++] = shared_ref(unconst(cidr_list_find(id)));
+            named_count++;
         }
     }
     if (rc == RC_OK) {
-        struct cidr_set *set = *ret_set = set_new(networks, count - list_count, list_count);
-        for (size_t i = 0; i < list_count; i++) {
-            (void)atomic_fetch_add(&lists[i]->refs, 1);
-            set->lists[set->list_count++] = lists[i];
+        struct cidr_set *set = *ret_set = set_new(networks, network_count, part_count);
+        for (size_t i = 0; i < part_count; i++) {
+            set->lists[set->list_count++] = parts[i];
         }
+    }
+    for (size_t i = 0; rc != RC_OK && i < part_count; i++) {
+        cidr_set_free(parts[i]);
     }
     mem_free(networks);
     return rc;
@@ -392,14 +444,7 @@ int cidr_set_new(const char *const *texts, size_t count, struct cidr_set **ret_s
 
 void cidr_set_free(struct cidr_set *set)
 {
-    if (set == NULL || atomic_fetch_sub(&set->refs, 1) != 1) {
-        return;
-    }
-    for (size_t i = 0; i < set->list_count; i++) {
-        cidr_set_free(set->lists[i]);
-    }
-    mem_free(set->ranges);
-    mem_free(set);
+    shared_unref(set);
 }
 
 int cidr_set_longest(const struct cidr_set *set, const struct addr *addr)

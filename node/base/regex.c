@@ -8,10 +8,10 @@
 #include "node/base/regex.h"
 
 #include "node/base/hash.h"
-#include "node/base/hashtable.h"
 #include "node/base/match_budget.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
+#include "node/base/shared_value.h"
 #include "node/base/timesrc.h"
 #include "node/base/work_count.h"
 
@@ -53,11 +53,9 @@ struct regex {
     _Atomic(pcre2_code *) timed; /* compiled when it is first needed */
     size_t code_size;
     size_t scan_max; /* see longest_uncounted_scan */
-    size_t references;
     uint32_t options;
     bool uses_jit;
     bool is_for_prefixes; /* then it is not shared */
-    UT_hash_handle hh;
     char pattern[];
 };
 
@@ -66,9 +64,8 @@ struct checked_pattern {
     uint32_t groups;
 };
 
-/* The lock protects both tables and all reference counts. It is not held while PCRE2 runs. */
+/* The lock protects the checked patterns. It is not held while PCRE2 runs. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct regex *compiled[2];                                  /* by ignore_case */
 static struct checked_pattern checked[CHECKED_SETS][CHECKED_WAYS]; /* newest first */
 static uint64_t checked_key;
 
@@ -206,34 +203,35 @@ uint32_t regex_check(const char *pattern, bool ignore_case, struct err_info *err
     return result.groups;
 }
 
+static void regex_deinit(void *value)
+{
+    struct regex *regex = value;
+    pcre2_code_free(atomic_load(&regex->timed));
+    pcre2_code_free(regex->code);
+}
+
+/* By ignore_case. */
+static struct shared_type compiled[] = {{.deinit = regex_deinit}, {.deinit = regex_deinit}};
+
 struct regex *regex_new(const char *pattern, bool ignore_case, struct err_info *err)
 {
-    unsigned len = (unsigned)strlen(pattern);
-    struct regex *regex = NULL;
-    pthread_mutex_lock(&lock);
-    HASH_FIND(hh, compiled[ignore_case], pattern, len, regex);
-    if (regex != NULL) {
-        regex->references++;
-    }
-    pthread_mutex_unlock(&lock);
+    size_t len = strlen(pattern);
+    struct regex *regex = shared_find(&compiled[ignore_case], pattern, len);
     uint32_t options = ignore_case ? PCRE2_CASELESS : 0;
     pcre2_code *code = regex == NULL ? compile_code(pattern, options, err) : NULL;
     if (code == NULL) {
         return regex;
     }
-    regex = mem_new(sizeof(*regex) + len + 1);
+    regex = shared_new(&compiled[ignore_case], sizeof(*regex) + len + 1);
     memcpy(regex->pattern, pattern, len + 1);
     regex->code = code;
     regex->code_size = size_of_code(code);
     regex->scan_max = longest_uncounted_scan(pattern, code);
     regex->options = options;
-    regex->references = 1;
     /* Where executable memory is forbidden, pcre2_match falls back to its interpreter. */
     regex->uses_jit = regex->code_size <= JIT_CODE_MAX && !may_call_group(pattern) &&
                       pcre2_jit_compile(code, PCRE2_JIT_COMPLETE) == 0;
-    pthread_mutex_lock(&lock); /* a duplicate from another thread is harmless */
-    HASH_ADD_KEYPTR(hh, compiled[ignore_case], regex->pattern, len, regex);
-    pthread_mutex_unlock(&lock);
+    shared_publish(regex, pattern, len);
     return regex;
 }
 
@@ -270,31 +268,17 @@ struct regex *regex_new_for_prefixes(const char *pattern)
     if (code == NULL) {
         return NULL;
     }
-    struct regex *regex = mem_new(sizeof(*regex) + 1);
+    struct regex *regex = shared_new(&compiled[0], sizeof(*regex) + 1);
     regex->code = code;
     regex->code_size = size_of_code(code);
     regex->scan_max = longest_uncounted_scan(pattern, code);
-    regex->references = 1;
     regex->is_for_prefixes = true;
     return regex;
 }
 
 void regex_free(struct regex *regex)
 {
-    if (regex == NULL) {
-        return;
-    }
-    pthread_mutex_lock(&lock);
-    bool is_last = --regex->references == 0;
-    if (is_last && !regex->is_for_prefixes) {
-        HASH_DEL(compiled[regex->options != 0], regex);
-    }
-    pthread_mutex_unlock(&lock);
-    if (is_last) {
-        pcre2_code_free(atomic_load(&regex->timed));
-        pcre2_code_free(regex->code);
-        mem_free(regex);
-    }
+    shared_unref(regex);
 }
 
 uint32_t regex_group_count(const struct regex *regex)

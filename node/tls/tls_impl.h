@@ -66,8 +66,8 @@ struct tls_session *tls_engine_session(struct tls_engine *eng);
 SSL *tls_engine_ssl(const struct tls_engine *eng);
 
 /* Texts in OpenSSL's own forms. */
+/* The policy, its PEM texts and that of a target are shared values. */
 struct tls_policy {
-    atomic_uint refs;
     int min_version;
     char *ciphers;
     char *ciphersuites;

@@ -9,6 +9,7 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/pem.h"
+#include "node/base/shared_value.h"
 #include "node/tls/tls_err.h"
 #include "node/tls/tls_impl.h"
 
@@ -266,28 +267,61 @@ static int depth_of(const uint32_t *limit)
     return limit != NULL ? (int)MIN(*limit, (uint32_t)UINT8_MAX) : -1;
 }
 
-int tls_policy_new(const struct tls_policy_spec *spec, struct tls_policy **ret_policy,
-                   struct err_info *err)
+struct pem_type {
+    struct shared_type texts;
+    int (*check)(const char *pem, struct err_info *err);
+};
+
+static struct pem_type ca_bundles = {.check = tls_ca_check};
+static struct pem_type revocation_lists = {.check = tls_crl_check};
+
+/* Sets a reference to the checked, canonical form of the text, which may be NULL. */
+static int share_pem(struct pem_type *type, const char *pem, char **ret_text, struct err_info *err)
 {
-    bool asks = spec->client_auth != TLS_CLIENT_AUTH_OFF;
-    if (asks && spec->client_ca == NULL) {
-        return err_set(err, RC_INVALID, "mTLS requires a CA certificate (PEM) to verify clients");
+    *ret_text = pem != NULL ? shared_find(&type->texts, pem, strlen(pem)) : NULL;
+    if (pem == NULL || *ret_text != NULL) {
+        return RC_OK;
     }
-    int rc = asks ? tls_ca_check(spec->client_ca, err) : RC_OK;
-    if (rc == RC_OK && asks && spec->client_crl != NULL) {
-        rc = tls_crl_check(spec->client_crl, err);
-    }
+    int rc = type->check(pem, err);
     if (rc != RC_OK) {
         return rc;
     }
+    char *canonical = pem_canonical(pem);
+    size_t size = strlen(canonical) + 1;
+    *ret_text = memcpy(shared_new(&type->texts, size), canonical, size);
+    mem_free(canonical);
+    /* A Policy keeps it for the statuses of hosts that this node does not serve. */
+    if (!shared_attach(*ret_text, pem, pem, strlen(pem))) {
+        shared_publish(*ret_text, pem, strlen(pem));
+    }
+    return RC_OK;
+}
+
+static void policy_deinit(void *value)
+{
+    struct tls_policy *policy = value;
+    mem_free(policy->ciphers);
+    mem_free(policy->ciphersuites);
+    mem_free(policy->groups);
+    mem_free(policy->skipped);
+    shared_unref(policy->client_ca);
+    shared_unref(policy->client_crl);
+}
+
+static struct shared_type policies = {.deinit = policy_deinit};
+
+/* Returns a policy that is not published. `ca` and `crl` come from share_pem. */
+static int make_policy(const struct tls_policy_spec *spec, char *ca, char *crl,
+                       struct tls_policy **ret_policy, struct err_info *err)
+{
+    bool asks = spec->client_auth != TLS_CLIENT_AUTH_OFF;
     tls_err_clear();
     SSL_CTX *probe = SSL_CTX_new(TLS_server_method());
     if (probe == NULL) {
         return tls_err_take(err, RC_NO_MEMORY, "no TLS context");
     }
-    struct tls_policy *policy = mem_new(sizeof(*policy));
-    atomic_init(&policy->refs, 1);
-    rc = set_lists(policy, spec, probe, err);
+    struct tls_policy *policy = shared_new(&policies, sizeof(*policy));
+    int rc = set_lists(policy, spec, probe, err);
     SSL_CTX_free(probe);
     if (rc != RC_OK) {
         tls_policy_unref(policy);
@@ -295,10 +329,8 @@ int tls_policy_new(const struct tls_policy_spec *spec, struct tls_policy **ret_p
     }
     policy->client_auth = spec->client_auth;
     policy->verify_depth = depth_of(asks ? spec->verify_depth : NULL);
-    if (asks) {
-        policy->client_ca = pem_canonical(spec->client_ca);
-        policy->client_crl = spec->client_crl != NULL ? pem_canonical(spec->client_crl) : NULL;
-    }
+    policy->client_ca = ca != NULL ? shared_ref(ca) : NULL;
+    policy->client_crl = crl != NULL ? shared_ref(crl) : NULL;
     struct digest digest;
     digest_begin(&digest, "policy");
     digest_bytes(&digest, &(uint8_t){(uint8_t)(policy->min_version & 0xff)}, 1);
@@ -316,24 +348,82 @@ int tls_policy_new(const struct tls_policy_spec *spec, struct tls_policy **ret_p
     return RC_OK;
 }
 
+static void digest_words(struct digest *digest, const char *const *words, size_t count)
+{
+    digest_bytes(digest, &count, sizeof(count));
+    for (size_t i = 0; i < count; i++) {
+        digest_text(digest, words[i]);
+    }
+}
+
+/* Covers everything that make_policy reads. A policy keeps its texts, so their addresses suffice.
+ */
+static void policy_key(const struct tls_policy_spec *spec, const char *ca, const char *crl,
+                       uint8_t ret_key[TLS_DIGEST_BYTES])
+{
+    const intptr_t numbers[] = {spec->profile, spec->client_auth, depth_of(spec->verify_depth),
+                                (intptr_t)ca, (intptr_t)crl};
+    const struct tls_custom *custom = spec->custom;
+    struct digest digest;
+    digest_begin(&digest, "spec");
+    digest_bytes(&digest, numbers, sizeof(numbers));
+    if (custom != NULL) {
+        digest_bytes(&digest, &custom->skip_unknown, sizeof(custom->skip_unknown));
+        digest_text(&digest, custom->min_version);
+        digest_words(&digest, custom->ciphers, custom->cipher_count);
+        digest_words(&digest, custom->ciphersuites, custom->ciphersuite_count);
+        digest_words(&digest, custom->groups, custom->group_count);
+    }
+    digest_end(&digest, ret_key);
+}
+
+static int share_policy(const struct tls_policy_spec *spec, char *ca, char *crl,
+                        struct tls_policy **ret_policy, struct err_info *err)
+{
+    uint8_t key[TLS_DIGEST_BYTES];
+    policy_key(spec, ca, crl, key);
+    *ret_policy = shared_find(&policies, key, sizeof(key));
+    if (*ret_policy != NULL) {
+        return RC_OK;
+    }
+    int rc = make_policy(spec, ca, crl, ret_policy, err);
+    if (rc == RC_OK) {
+        shared_publish(*ret_policy, key, sizeof(key));
+    }
+    return rc;
+}
+
+int tls_policy_new(const struct tls_policy_spec *spec, struct tls_policy **ret_policy,
+                   struct err_info *err)
+{
+    if (spec->client_auth == TLS_CLIENT_AUTH_OFF) {
+        return share_policy(spec, NULL, NULL, ret_policy, err);
+    }
+    if (spec->client_ca == NULL) {
+        return err_set(err, RC_INVALID, "mTLS requires a CA certificate (PEM) to verify clients");
+    }
+    char *ca = NULL;
+    char *crl = NULL;
+    int rc = share_pem(&ca_bundles, spec->client_ca, &ca, err);
+    if (rc == RC_OK) {
+        rc = share_pem(&revocation_lists, spec->client_crl, &crl, err);
+    }
+    if (rc == RC_OK) {
+        rc = share_policy(spec, ca, crl, ret_policy, err);
+    }
+    shared_unref(ca);
+    shared_unref(crl);
+    return rc;
+}
+
 void tls_policy_ref(struct tls_policy *policy)
 {
-    unsigned before = atomic_fetch_add_explicit(&policy->refs, 1, memory_order_relaxed);
-    ASSERT(before > 0 && before < UINT32_MAX / 2);
+    (void)shared_ref(policy);
 }
 
 void tls_policy_unref(struct tls_policy *policy)
 {
-    if (policy == NULL || atomic_fetch_sub_explicit(&policy->refs, 1, memory_order_acq_rel) != 1) {
-        return;
-    }
-    mem_free(policy->ciphers);
-    mem_free(policy->ciphersuites);
-    mem_free(policy->groups);
-    mem_free(policy->skipped);
-    mem_free(policy->client_ca);
-    mem_free(policy->client_crl);
-    mem_free(policy);
+    shared_unref(policy);
 }
 
 const uint8_t *tls_policy_digest(const struct tls_policy *policy)
@@ -353,14 +443,15 @@ const char *tls_policy_skipped(const struct tls_policy *policy)
 
 /* ---- targets ---- */
 
-/* Takes the reference to the policy, which replaces spec->profile. */
-static struct tls_target *make_target(const struct tls_target_spec *spec, struct tls_policy *policy)
+/* Takes the references to the policy and to `ca`, which replace those fields of the spec. */
+static struct tls_target *make_target(const struct tls_target_spec *spec, struct tls_policy *policy,
+                                      char *ca)
 {
     struct tls_target *target = mem_new(sizeof(*target));
     atomic_init(&target->refs, 1);
     target->policy = policy;
     target->verify = spec->verify;
-    target->ca = spec->ca != NULL ? pem_canonical(spec->ca) : NULL;
+    target->ca = ca;
     target->server_name = authority_without_dot(spec->server_name);
     target->client_cert = spec->client_cert;
     target->verify_depth = depth_of(spec->verify_depth);
@@ -401,7 +492,7 @@ struct tls_target *tls_target_unverified(const struct tls_target *target)
                                          .client_cert = target->client_cert,
                                          .allowances = target->allowances};
     tls_policy_ref(target->policy);
-    return make_target(&spec, target->policy);
+    return make_target(&spec, target->policy, NULL);
 }
 
 /* An anonymous cipher would skip verification, because the endpoint then sends no certificate. */
@@ -431,20 +522,27 @@ int tls_target_new(const struct tls_target_spec *spec, struct tls_target **ret_t
         strcmp(spec->server_name + 253, ".") != 0) {
         return err_set(err, RC_INVALID, "a server name has at most 253 bytes");
     }
-    int rc = spec->ca != NULL ? tls_ca_check(spec->ca, err) : RC_OK;
+    char *ca = NULL;
+    int rc = share_pem(&ca_bundles, spec->ca, &ca, err);
     if (rc != RC_OK) {
         return rc;
     }
     struct tls_policy *policy = NULL;
-    rc = tls_policy_new(&(const struct tls_policy_spec){.profile = spec->profile}, &policy, err);
+    const struct tls_policy_spec profile = {.profile = spec->profile};
+    if (spec->ciphers == NULL) {
+        rc = tls_policy_new(&profile, &policy, err);
+    } else { /* a shared policy must not change */
+        rc = make_policy(&profile, NULL, NULL, &policy, err);
+    }
     if (rc == RC_OK && spec->ciphers != NULL) {
         rc = replace_ciphers(policy, spec->ciphers, err);
     }
     if (rc != RC_OK) {
         tls_policy_unref(policy);
+        shared_unref(ca);
         return rc;
     }
-    *ret_target = make_target(spec, policy);
+    *ret_target = make_target(spec, policy, ca);
     return RC_OK;
 }
 
@@ -465,7 +563,7 @@ void tls_target_unref(struct tls_target *target)
         mem_free(target->alt_names[i]);
     }
     mem_free(target->alt_names);
-    mem_free(target->ca);
+    shared_unref(target->ca);
     mem_free(target->server_name);
     mem_free(target);
 }

@@ -7,6 +7,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
+#include "proto/compact.h"
 #include "proto/compat/lockout.h"
 #include "proto/compat/stand_in.h"
 #include "proto/fault.h"
@@ -53,6 +54,9 @@ static size_t find_unknown(const ProtobufCMessage *message, struct faults *found
         }
         size_t count = 0;
         const void *values = message_field_values(message, field, &count);
+        if (is_validated_list(values, count)) {
+            continue;
+        }
         for (size_t j = 0; j < count; j++) {
             size_t mark = found != NULL ? enter_value(found, field, j) : 0;
             if (field->type == PROTOBUF_C_TYPE_MESSAGE) {

@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "proto/codec/scalar.h"
+#include "proto/compact.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -209,6 +210,9 @@ void check_header_list(struct faults *faults, const char *field,
 {
     for (size_t i = 0; i < count; i++) {
         const Skein__HeaderAction *action = actions[i];
+        if (is_validated(action)) {
+            continue;
+        }
         size_t item = faults_enter_item(faults, field, i);
         const char *cookies = place == TEMPLATE_IN_RESPONSE ? "Set-Cookie" : "Cookie";
         bool replaces = action->action == SKEIN__HEADER_ACTION__ACTION__Replace;

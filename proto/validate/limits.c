@@ -20,6 +20,7 @@
 
 #define CONSTANT(name, value)                                                                      \
     _Static_assert((name) == (value), #name " differs from its limit in objects.proto");
+#include "proto/compact.h"
 #include "proto/fields.inc"
 
 static void check_number(struct faults *faults, const struct field_info *info, uint64_t value)
@@ -88,6 +89,9 @@ static bool check_fields(struct faults *faults, const ProtobufCMessage *message,
                         "has %zu elements; at most %u are accepted", count, info->count_max);
             count = info->count_max;
             has_excess = true;
+        }
+        if (is_validated_list(values, count)) {
+            continue;
         }
         for (size_t j = 0; (has_limit || is_message) && j < count; j++) {
             size_t mark = faults_enter(faults, json_field_name(field, name));

@@ -49,7 +49,8 @@ static void add_services(const ProtobufCMessage *message, struct route_services 
     for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
         if (field->type != PROTOBUF_C_TYPE_MESSAGE ||
-            field->descriptor == &skein__target__descriptor) {
+            field->descriptor == &skein__target__descriptor ||
+            field->descriptor == &skein__api_key__descriptor) {
             continue;
         }
         size_t count = 0;

@@ -3,6 +3,7 @@
  */
 #include "node/base/mem.h"
 #include "proto/address_list.h"
+#include "proto/compact.h"
 #include "proto/fault.h"
 #include "proto/validate/checks.h"
 
@@ -61,13 +62,22 @@ static bool is_list_reference(const char *text)
 
 void check_cidrs(struct faults *faults, const char *field, char *const *texts, size_t count)
 {
+    if (is_validated_list(texts, count)) {
+        return;
+    }
     size_t lists = 0;
+    const void *policy = NULL; /* a list that adds up has the elements of several sources */
     for (size_t i = 0; i < count; i++) {
         struct cidr network;
         struct err_info err;
         int rc = RC_OK;
         if (!cidr_is_list(texts[i])) {
-            rc = cidr_parse(texts[i], &network, &err);
+            if (policy == NULL || !shared_contains(policy, texts[i])) {
+                policy = shared_block_of(texts[i]);
+            }
+            if (policy == NULL) {
+                rc = cidr_parse(texts[i], &network, &err);
+            }
         } else if (!is_list_reference(texts[i])) {
             rc = err_set(&err, RC_INVALID, "\"%.80s\" is not list:NAME or list:NAMESPACE/NAME",
                          texts[i]);

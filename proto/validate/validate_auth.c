@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/pem.h"
 #include "node/base/user_text.h"
+#include "proto/compact.h"
 #include "proto/validate/route_auth.h"
 
 #include <ctype.h>
@@ -80,6 +81,9 @@ void check_credential_source(struct faults *faults, const char *header, const ch
 
 static void check_basic(struct faults *faults, const Skein__BasicAuth *basic)
 {
+    if (is_validated(basic)) {
+        return;
+    }
     size_t mark = faults_enter(faults, "basic");
     struct htpasswd file;
     struct err_info err;
@@ -372,7 +376,7 @@ static void check_jwks(struct faults *faults, const char *text)
 
 static void check_public_keys(struct faults *faults, struct route_jwt_keys keys)
 {
-    if (keys.jwks != NULL) {
+    if (keys.jwks != NULL && !is_validated(keys.jwks)) {
         check_jwks(faults, keys.jwks);
     }
     if (keys.pem != NULL && strlen(keys.pem) > JWKS_BYTES_MAX) {
@@ -518,6 +522,9 @@ static void check_key(struct faults *faults, const Skein__ApiKey *key)
 
 void check_api_key_auth(struct faults *faults, const Skein__ApiKeyAuth *auth)
 {
+    if (is_validated(auth)) {
+        return;
+    }
     size_t mark = faults_enter(faults, "apiKey");
     check_credential_source(faults, auth->header, auth->query);
     if (auth->user_header != NULL) {

@@ -5,6 +5,7 @@
 
 #include "node/base/regex.h"
 #include "proto/codec/json.h"
+#include "proto/compact.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -190,6 +191,9 @@ void check_match_groups(struct faults *faults, const ProtobufCMessage *message,
         }
         size_t count = 0;
         const void *const *values = message_field_values(message, field, &count);
+        if (is_validated_list(values, count)) {
+            continue; /* a Policy has no match, so it names no groups */
+        }
         for (size_t j = 0; j < count; j++) {
             if (is_text && (strchr(values[j], '%') == NULL || !takes_variables(field))) {
                 continue;

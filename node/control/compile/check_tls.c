@@ -5,6 +5,7 @@
 
 #include "node/auth/jwt.h"
 #include "node/base/pem.h"
+#include "node/base/shared_value.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
 #include "proto/fault.h"
@@ -209,10 +210,15 @@ static void check_settings(const Skein__SettingsSpec *spec, struct faults *fault
 
 void check_merged_tls(const Skein__RouteSpec *spec, struct faults *faults)
 {
-    if (spec->tls != NULL && spec->tls->profile == SKEIN__TLS_PROFILE__Custom) {
+    static struct shared_type usable;
+    if (spec->tls != NULL && spec->tls->profile == SKEIN__TLS_PROFILE__Custom &&
+        !shared_is_marked(&usable, spec->tls)) {
         size_t mark = faults_enter(faults, "spec");
         check_route(spec->tls, spec->host, faults);
         faults_leave(faults, mark);
+        if (!faults_any(faults)) {
+            shared_mark(&usable, spec->tls);
+        }
     }
 }
 

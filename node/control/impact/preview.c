@@ -105,6 +105,11 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
         item->object = *stored;
     }
     item->message = *item->object.message;
+    if (change != NULL && item->stamped != NULL) { /* the copy would not share inherited parts */
+        message_free(item->message.spec);
+        item->object.message->spec = NULL;
+        item->message.spec = ((const struct object_message *)change->message)->spec;
+    }
     item->message.status = NULL;
     item->object.message = &item->message;
     HASH_ADD_PTR(preview->items, source, item);

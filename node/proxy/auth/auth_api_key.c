@@ -2,7 +2,7 @@
  * Route auth.apiKey: requires one of the route's API keys, whose name becomes the verified user.
  */
 #include "node/auth/api_key.h"
-#include "node/base/mem.h"
+#include "node/base/shared_value.h"
 #include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/auth_int.h"
 #include "node/proxy/exchange/filter_table.h"
@@ -13,13 +13,22 @@ struct api_key_config {
     struct api_keys *keys;
 };
 
+static void config_deinit(void *arg)
+{
+    struct api_key_config *config = arg;
+    api_keys_free(config->keys);
+}
+
+static struct shared_type configs = {.deinit = config_deinit};
+
 static int compile(const struct filter_source *from, void **ret_config, struct err_info *err)
 {
     const Skein__ApiKeyAuth *spec = from->route->auth != NULL ? from->route->auth->api_key : NULL;
-    if (spec == NULL) {
+    *ret_config = shared_find_for(&configs, spec);
+    if (spec == NULL || *ret_config != NULL) {
         return RC_OK;
     }
-    struct api_key_config *config = *ret_config = mem_new(sizeof(*config));
+    struct api_key_config *config = *ret_config = shared_new(&configs, sizeof(*config));
     config->spec = spec;
     config->where = route_credential(from->route->auth);
     config->keys = api_keys_new(spec->n_keys);
@@ -29,14 +38,8 @@ static int compile(const struct filter_source *from, void **ret_config, struct e
             return err_set(err, RC_INVALID, "auth.apiKey.keys[%zu]: the hash is invalid", i);
         }
     }
+    shared_attach_to(config, spec);
     return RC_OK;
-}
-
-static void free_config(void *arg)
-{
-    struct api_key_config *config = arg;
-    api_keys_free(config->keys);
-    mem_free(config);
 }
 
 static enum reason on_request(struct filter *filter)
@@ -82,6 +85,6 @@ static enum reason on_forward(struct filter *filter)
 FILTER(auth_api_key) = {
     .name = "auth.apiKey",
     .compile = compile,
-    .free = free_config,
+    .free = shared_unref,
     .on = {[FILTER_REQUEST] = on_request, [FILTER_FORWARD] = on_forward},
 };

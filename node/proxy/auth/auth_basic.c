@@ -3,6 +3,7 @@
  */
 #include "node/auth/password.h"
 #include "node/base/mem.h"
+#include "node/base/shared_value.h"
 #include "node/base/tenant.h"
 #include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/auth_int.h"
@@ -240,25 +241,31 @@ struct basic_state {
     struct password_check check;
 };
 
-static int compile(const struct filter_source *from, void **ret_config, struct err_info *err)
-{
-    const Skein__BasicAuth *spec = from->route->auth != NULL ? from->route->auth->basic : NULL;
-    if (spec == NULL) {
-        return RC_OK;
-    }
-    struct basic_config *config = *ret_config = mem_new(sizeof(*config));
-    config->spec = spec;
-    config->challenge = mem_printf("Basic realm=\"%s\", charset=\"UTF-8\"",
-                                   spec->realm != NULL ? spec->realm : "Restricted");
-    return htpasswd_init(&config->file, spec->users != NULL ? spec->users : "", err);
-}
-
-static void free_config(void *arg)
+static void config_deinit(void *arg)
 {
     struct basic_config *config = arg;
     htpasswd_deinit(&config->file);
     mem_free(config->challenge);
-    mem_free(config);
+}
+
+static struct shared_type configs = {.deinit = config_deinit};
+
+static int compile(const struct filter_source *from, void **ret_config, struct err_info *err)
+{
+    const Skein__BasicAuth *spec = from->route->auth != NULL ? from->route->auth->basic : NULL;
+    *ret_config = shared_find_for(&configs, spec);
+    if (spec == NULL || *ret_config != NULL) {
+        return RC_OK;
+    }
+    struct basic_config *config = *ret_config = shared_new(&configs, sizeof(*config));
+    config->spec = spec;
+    config->challenge = mem_printf("Basic realm=\"%s\", charset=\"UTF-8\"",
+                                   spec->realm != NULL ? spec->realm : "Restricted");
+    int rc = htpasswd_init(&config->file, spec->users != NULL ? spec->users : "", err);
+    if (rc == RC_OK) {
+        shared_attach_to(config, spec);
+    }
+    return rc;
 }
 
 static enum reason challenge(const struct filter *filter, const char *cause)
@@ -343,7 +350,7 @@ static void on_close(void *arg)
 FILTER(auth_basic) = {
     .name = "auth.basic",
     .compile = compile,
-    .free = free_config,
+    .free = shared_unref,
     .on = {[FILTER_REQUEST] = on_request, [FILTER_FORWARD] = on_forward},
     .on_close = on_close,
     .start = password_queue_start,

@@ -7,6 +7,7 @@
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 #include "node/base/pem.h"
+#include "node/base/shared_value.h"
 #include "node/base/tenant.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/auth/auth.h"
@@ -282,7 +283,7 @@ static void jwks_cache_stop(void *arg)
 enum { CLOCK_SKEW_MS = 60000, JWKS_REFRESH_MS = 300000 };
 
 struct token_keys {
-    struct jwt_keys *fixed; /* NULL: they are fetched */
+    struct jwt_keys **fixed; /* a shared value; NULL: they are fetched */
     struct jwks_source source;
 };
 
@@ -326,28 +327,49 @@ static struct jwks_source source_of(const struct filter_source *from, const Skei
     return source;
 }
 
-static int keys_init(struct token_keys *keys, const struct filter_source *from,
-                     struct route_jwt_keys spec, struct err_info *err)
+static int parse_keys(struct route_jwt_keys spec, struct jwt_keys **ret_keys, struct err_info *err)
 {
     if (spec.jwks != NULL) {
-        return jwt_keys_parse(spec.jwks, strlen(spec.jwks), &keys->fixed, err);
+        return jwt_keys_parse(spec.jwks, strlen(spec.jwks), ret_keys, err);
     }
     if (spec.pem != NULL) {
-        return jwt_keys_from_pem(spec.pem, &keys->fixed, err);
-    }
-    if (spec.source != NULL) {
-        keys->source = source_of(from, spec.source);
-        return RC_OK;
+        return jwt_keys_from_pem(spec.pem, ret_keys, err);
     }
     /* An older node may have stored a public key. Without a secret, no token is valid. */
     bool is_public = spec.secret != NULL && public_key_in_text(spec.secret);
-    keys->fixed = jwt_keys_from_secret(is_public ? NULL : spec.secret);
+    *ret_keys = jwt_keys_from_secret(is_public ? NULL : spec.secret);
     return RC_OK;
+}
+
+static void fixed_keys_deinit(void *value)
+{
+    jwt_keys_free(*(struct jwt_keys **)value);
+}
+
+/* `message` is the one that has the keys. A source is not shared, because it names a Backend. */
+static int keys_init(struct token_keys *keys, const struct filter_source *from, const void *message,
+                     struct route_jwt_keys spec, struct err_info *err)
+{
+    static struct shared_type fixed_keys = {.deinit = fixed_keys_deinit};
+    if (spec.jwks == NULL && spec.pem == NULL && spec.source != NULL) {
+        keys->source = source_of(from, spec.source);
+        return RC_OK;
+    }
+    keys->fixed = shared_find_for(&fixed_keys, message);
+    if (keys->fixed != NULL) {
+        return RC_OK;
+    }
+    keys->fixed = shared_new(&fixed_keys, sizeof(struct jwt_keys *));
+    int rc = parse_keys(spec, keys->fixed, err);
+    if (rc == RC_OK) {
+        shared_attach_to((void *)keys->fixed, message);
+    }
+    return rc;
 }
 
 static void keys_deinit(struct token_keys *keys)
 {
-    jwt_keys_free(keys->fixed);
+    shared_unref((void *)keys->fixed);
     mem_free(keys->source.id);
 }
 
@@ -372,7 +394,7 @@ static int issuer_init(struct jwt_config *config, size_t index, const struct fil
         return RC_OK;
     }
     issuer->keys = &issuer->own;
-    return keys_init(&issuer->own, from, route_issuer_keys(&spec), err);
+    return keys_init(&issuer->own, from, jwt->issuers[index], route_issuer_keys(&spec), err);
 }
 
 static int compile(const struct filter_source *from, void **ret_config, struct err_info *err)
@@ -394,7 +416,7 @@ static int compile(const struct filter_source *from, void **ret_config, struct e
     for (size_t i = 0; i < spec->n_require; i++) {
         config->claims[spec->n_claim_headers + i] = spec->require[i]->claim;
     }
-    int rc = keys_init(&config->shared, from, route_shared_keys(spec), err);
+    int rc = keys_init(&config->shared, from, spec, route_shared_keys(spec), err);
     for (size_t i = 0; i < count && rc == RC_OK; i++) {
         rc = issuer_init(config, i, from, err);
     }
@@ -457,7 +479,7 @@ static enum reason validate(const struct filter *filter, const struct token_issu
         state = filter_save(filter, &initial, sizeof(initial));
     }
     const struct jwt_keys *keys =
-        from->fixed != NULL ? from->fixed : jwks_get(filter->exchange, &from->source);
+        from->fixed != NULL ? *from->fixed : jwks_get(filter->exchange, &from->source);
     state->result = jwt_validate(token.at, token.len, keys, &issuer->rules, time_wall_ms());
     if (state->result.error == NULL) {
         state->identity.token = &state->result;

@@ -7,6 +7,7 @@
 #include "node/proxy/filter/headers.h"
 
 #include "node/base/mem.h"
+#include "node/base/shared_value.h"
 #include "node/http/fwd_chain.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/policy_keep.h"
@@ -167,15 +168,38 @@ void header_edits_deinit(struct h1_edits *edits)
     mem_free((void *)edits->conditions);
 }
 
+static void config_deinit(void *arg)
+{
+    struct headers_config *config = arg;
+    policy_keeps_deinit(&config->keeps);
+    header_edits_deinit(&config->edits);
+    if (config->chain != NULL) {
+        header_edits_deinit(config->chain);
+        mem_free(config->chain);
+    }
+}
+
 static int compile_edits(const Skein__HeaderActions *from, enum template_place place,
                          void **ret_config, struct err_info *err)
 {
-    struct headers_config config = {0};
-    int rc = header_edits_init(&config.edits, from, place, err);
-    if (rc == RC_OK && place == TEMPLATE_IN_RESPONSE) {
-        rc = policy_keeps_init(&config.keeps, &config.edits, err);
+    static struct shared_type configs = {.deinit = config_deinit};
+    bool in_response = place == TEMPLATE_IN_RESPONSE;
+    if (from == NULL || (in_response ? from->n_response : from->n_request) == 0) {
+        return RC_OK;
     }
-    *ret_config = config.edits.count != 0 ? mem_dup(&config, sizeof(config)) : NULL;
+    const void *list = in_response ? from->response : from->request;
+    *ret_config = shared_find_for(&configs, list);
+    if (*ret_config != NULL) {
+        return RC_OK;
+    }
+    struct headers_config *config = *ret_config = shared_new(&configs, sizeof(*config));
+    int rc = header_edits_init(&config->edits, from, place, err);
+    if (rc == RC_OK && in_response) {
+        rc = policy_keeps_init(&config->keeps, &config->edits, err);
+    }
+    if (rc == RC_OK) {
+        shared_attach_to(config, list);
+    }
     return rc;
 }
 
@@ -212,18 +236,6 @@ static int compile_response(const struct filter_source *from, void **ret_config,
     return compile_edits(from->route->headers, TEMPLATE_IN_RESPONSE, ret_config, err);
 }
 
-static void free_config(void *arg)
-{
-    struct headers_config *config = arg;
-    policy_keeps_deinit(&config->keeps);
-    header_edits_deinit(&config->edits);
-    if (config->chain != NULL) {
-        header_edits_deinit(config->chain);
-        mem_free(config->chain);
-    }
-    mem_free(config);
-}
-
 /* Compiles the whole list, so that the values have the same slots as in the later filter. */
 static int compile_early(const Skein__HeaderActions *headers, void **ret_config,
                          struct err_info *err)
@@ -239,7 +251,7 @@ static int compile_early(const Skein__HeaderActions *headers, void **ret_config,
             return RC_OK;
         }
     }
-    free_config(config);
+    shared_unref(config);
     *ret_config = NULL;
     return RC_OK;
 }
@@ -443,35 +455,35 @@ static enum reason on_response(struct filter *filter)
 FILTER(settings_always_headers) = {
     .name = "Settings.headers.response.always",
     .compile = compile_settings_early,
-    .free = free_config,
+    .free = shared_unref,
     .on = {[FILTER_ARRIVAL] = save_early},
 };
 
 FILTER(always_headers) = {
     .name = "headers.response.always",
     .compile = compile_route_early,
-    .free = free_config,
+    .free = shared_unref,
     .on = {[FILTER_REFUSAL] = save_early, [FILTER_REQUEST] = save_early},
 };
 
 FILTER(settings_request_headers) = {
     .name = "Settings.headers.request",
     .compile = compile_settings_request,
-    .free = free_config,
+    .free = shared_unref,
     .on = {[FILTER_FORWARD] = on_settings_forward},
 };
 
 FILTER(request_headers) = {
     .name = "headers.request",
     .compile = compile_request,
-    .free = free_config,
+    .free = shared_unref,
     .on = {[FILTER_FORWARD] = on_forward},
 };
 
 FILTER(settings_response_headers) = {
     .name = "Settings.headers.response",
     .compile = compile_settings_response,
-    .free = free_config,
+    .free = shared_unref,
     .on = {[FILTER_REQUEST] = on_request,
            [FILTER_RESPONSE] = on_response,
            [FILTER_LOCAL_RESPONSE] = on_response},
@@ -480,7 +492,7 @@ FILTER(settings_response_headers) = {
 FILTER(response_headers) = {
     .name = "headers.response",
     .compile = compile_response,
-    .free = free_config,
+    .free = shared_unref,
     .on = {[FILTER_REQUEST] = on_request,
            [FILTER_RESPONSE] = on_response,
            [FILTER_LOCAL_RESPONSE] = on_response},

@@ -14,6 +14,7 @@
 #include "node/proxy/route/catalog.h"
 #include "node/tls/crypto.h"
 #include "proto/address_list.h"
+#include "proto/compact.h"
 #include "proto/route_access.h"
 #include "proto/validate/rate_limit.h"
 #include "proto/validate/route_auth.h"
@@ -72,7 +73,7 @@ struct policy *policy_new_forwarding(const struct proxy_names *identity)
 }
 
 /* Covers the route's namespace, because the names of Backends are relative to it. */
-static uint64_t message_id(const char *route, const ProtobufCMessage *message)
+static uint64_t hash_message(const char *route, const ProtobufCMessage *message)
 {
     size_t len = protobuf_c_message_get_packed_size(message);
     uint8_t *packed = mem_new(len);
@@ -84,6 +85,21 @@ static uint64_t message_id(const char *route, const ProtobufCMessage *message)
     uint64_t id;
     memcpy(&id, digest, sizeof(id));
     return id | 1;
+}
+
+/* The routes that inherit one message belong to one namespace. */
+static uint64_t message_id(const char *route, const ProtobufCMessage *message)
+{
+    static struct shared_type ids;
+    uint64_t *known = shared_find_for(&ids, message);
+    if (known == NULL) {
+        known = shared_new(&ids, sizeof(*known));
+        *known = hash_message(route, message);
+        shared_attach_to(known, message);
+    }
+    uint64_t id = *known;
+    shared_unref(known);
+    return id;
 }
 
 char *proxy_oidc_id(const char *route, const Skein__OidcAuth *spec)
@@ -120,7 +136,7 @@ static Skein__RouteSpec *policy_spec(const Skein__RouteSpec *spec)
     }
     copy.tls = NULL;
     copy.timeouts = NULL;
-    return (Skein__RouteSpec *)(void *)message_compact(&copy.base);
+    return message_share(&copy.base);
 }
 
 static void keep_services(struct policy *policy, const struct proxy_policy *from)
@@ -155,7 +171,7 @@ static void drop_unused_spec(struct policy *policy)
             return;
         }
     }
-    message_compact_free((ProtobufCMessage *)policy->spec);
+    shared_unref(policy->spec);
     policy->spec = NULL;
 }
 
@@ -244,7 +260,7 @@ void policy_free(struct policy *policy)
         backend_put(policy->services[i]);
     }
     mem_free(policy->services);
-    message_compact_free((ProtobufCMessage *)policy->spec);
+    shared_unref(policy->spec);
     mem_free(policy->oidc_id);
     mem_free(policy->captures);
     guarded_headers_deinit(&policy->guarded);

@@ -5,13 +5,16 @@ import contextlib
 import pytest
 
 from support import gauge
-from support.api import backend, documents, route
+from support.api import backend, documents, policy, route
+from support.large_routes import large_fields
 from support.proxy_driver import dial
 from support.size import sized
 from support.wait import until
+from support.x509 import issue
 
 ROUTES = sized(1500, 4000)
 ROUTE_BYTES_MAX = 6000  # with a Backend, two endpoints and eight workers
+HEIR_BYTES_MAX = 12000  # for a route that inherits more than 100 KB
 BATCH = 100
 CONNECTIONS = 800
 HEAD_BYTES = 28000
@@ -50,6 +53,22 @@ def test_heap_bytes_per_route(make_cluster, show):
         node.api.apply(documents(*(item for number in range(first, first + BATCH) for item in site(number))))
     wait_for_memory(node, empty + ROUTES * ROUTE_BYTES_MAX)
     show(f"{(gauge.memory(node) - empty) / ROUTES:.0f} bytes per route (at most {ROUTE_BYTES_MAX})")
+
+
+def test_routes_share_what_they_inherit(make_cluster, show):
+    node, count = start_node(make_cluster, 1), 1000
+    bundle = issue("clients", issue("root")).document()["spec"]["chain"] * 30
+    large = large_fields(bundle)
+    logins = ("passwords", "api-keys", "jwt-keys")
+    node.api.apply([backend("web", "127.0.0.1:9"), *(
+        policy(name, large[name], hosts=[f"*.{name}.test"]) for name in logins), *(
+        policy(name, large[name]) for name in ("networks", "error-page", "headers", "backend-ca", "client-ca"))])
+    empty = gauge.memory(node)
+    for first in range(0, count, BATCH):
+        node.api.apply([route(f"r{i}", f"r{i}.{logins[i % 3]}.test", "web") for i in range(first, first + BATCH)])
+    assert node.api.get("routes", "r0")["status"]["admitted"]
+    wait_for_memory(node, empty + count * HEIR_BYTES_MAX)
+    show(f"{(gauge.memory(node) - empty) / count:.0f} bytes per inheriting route (at most {HEIR_BYTES_MAX})")
 
 
 def test_memory_returns_after_a_burst(make_cluster, show):

@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from support import future, stored_rows
-from support.api import backend, documents, policy, route
+from support.api import address_list, backend, documents, policy, route
 from support.origin import Origin
 from support.policy_space import Space, login, users
 from support.wait import SLOW, until
@@ -65,6 +65,31 @@ def test_selection(space, web, selection, covered):
     hosts = {"a": "www", "b": "b", "c": "c.x", "d": "d.x", "e": "foreign"}
     assert "".join(name for name, host in hosts.items() if space.answer(host=f"{host}.{domain}") == 403) == covered
     assert bool(space.get("policies", "p")["status"].get("warnings")) == (not covered)
+
+
+def test_routes_that_share_a_password_file_follow_each_change(space, web):
+    other = Space(space.site, f"{space.name}-other", web.address)
+    limited = {"rateLimits": [{"requests": 2, "window": "1h", "key": "User"}]}
+    space.site.apply(space.route(), space.route("b", path="/b"), space.policy(users("ann", "bob")),
+                     other.route(), other.route("b", path="/b"), other.policy({**users("ann", "bob"), **limited}))
+    for kept, removed in [("ann", "bob"), ("bob", "ann")] * 3:  # a new version may get the memory of an old one
+        space.site.apply(space.policy(users(kept)))
+        for path in ("/", "/b"):
+            assert [space.answer(path, headers=login(name)) for name in (kept, removed)] == [200, 401]
+    assert [other.answer(path, headers=LOGIN) for path in ("/", "/", "/b")] == [200, 429, 200]
+
+
+def test_a_long_inherited_list_adds_up_with_own_networks_and_named_lists(space):
+    networks = [f"10.{i}.0.0/16" for i in range(40)]
+    space.site.apply(address_list("bad", "192.0.2.1", namespace=space.name), space.route(),
+                     space.route("own", path="/own", denyFrom=["127.0.0.0/8"]),
+                     space.policy({"denyFrom": [*networks[:20], "list:bad", *networks[20:]]}))
+    assert (space.answer(), space.answer("/own")) == (200, 403)
+    space.site.apply(address_list("bad", "127.0.0.0/8", namespace=space.name))
+    assert space.answer() == 403
+    for last, status in (("192.0.2.0/24", 200), ("127.0.0.0/8", 403)):
+        space.site.apply(space.policy({"denyFrom": [*networks, last]}))
+        assert (space.answer(), space.answer("/own")) == (status, 403)
 
 
 def test_precedence(space):
