@@ -3,26 +3,34 @@
 
     tests/bench/control_loop.py                                       # 50,000 routes on two nodes
     tests/bench/control_loop.py --routes 500000 --bare --only start
+    tests/bench/control_loop.py --routes 0 --bulk 5000 --only inherited --cases passwords
+    tests/bench/control_loop.py --routes 0 --bulk 2000 4000 8000 --only one_host
 
 Each row has the client's latency with ack=all, and the longest turn on the node that got the write and on its peer,
-until both have settled. A turn is given as CPU time of the control thread, and as elapsed time.
+until both have settled. A turn is given as CPU time of the control thread, and as elapsed time. The last columns
+have the CPU time and the resident memory of both nodes.
 """
 
 import argparse
+import itertools
 import os
 import re
 import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any
+
+from cryptography.hazmat.primitives.serialization import Encoding
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 import machine  # noqa: E402
 from many_certs import Authority  # noqa: E402
-from support.api import backend, documents, route  # noqa: E402
+from support.api import backend, documents, policy, route  # noqa: E402
 from support.cluster import BIN, Cluster, Node  # noqa: E402
+from support.large_routes import large_fields, matches, routes_of_one_host  # noqa: E402
 from support.ports import free_port  # noqa: E402
 from support.tenants import tenant_headers  # noqa: E402
 from support.wait import until  # noqa: E402
@@ -55,8 +63,8 @@ def longest_turn(node: Node, since_s: float) -> str:
 
 
 class Bench:
-    def __init__(self, cluster: Cluster, bulk_sizes: list[int]) -> None:
-        self.cluster, self.authority, self.bulk_sizes = cluster, Authority("ec"), bulk_sizes
+    def __init__(self, cluster: Cluster, bulk_sizes: list[int], cases: list[str]) -> None:
+        self.cluster, self.authority, self.bulk_sizes, self.cases = cluster, Authority("ec"), bulk_sizes, cases
 
     def send(self, body: str, query: str = "") -> None:
         self.cluster[0].api.call("POST", f"/v1/apply?ack=all{query}", body, timeout=600, expect=(200, 202))
@@ -72,16 +80,36 @@ class Bench:
         until(is_settled, "the nodes are idle", 600)
 
     def measure(self, name: str, action: Callable[[], object]) -> None:
+        pids = [node.process.pid for node in self.cluster]
+        before = {pid: machine.cpu_ns([pid]) for pid in pids}
         began = time.monotonic()
         action()
         latency_ms = (time.monotonic() - began) * 1000
         self.settle()
         turns = " | ".join(longest_turn(node, began) for node in self.cluster)
-        print(f"| {name} | {latency_ms:.0f} | {turns} |", flush=True)
+        pids = [node.process.pid for node in self.cluster]
+        cpu = " / ".join(f"{(machine.cpu_ns([pid]) - before.get(pid, 0)) / 1e6:.0f}" for pid in pids)
+        memory = " / ".join(f"{machine.rss_bytes([pid]) / 1e6:.0f}" for pid in pids)
+        print(f"| {name} | {latency_ms:.0f} | {turns} | {cpu} | {memory} |", flush=True)
 
     def write(self, name: str, *objects: Object, query: str = "") -> None:
         body = documents(*objects)
         self.measure(name, lambda: self.send(body, query))
+
+    def write_beside_others(self, name: str, *objects: Object) -> None:
+        body, waits = documents(*objects), [0.0]
+
+        def write_all() -> None:
+            with ThreadPoolExecutor() as pool:
+                large = pool.submit(self.send, body)
+                while wait([large], 0.2).not_done:
+                    began = time.monotonic()
+                    self.send(documents(route("small", f"s{len(waits)}.test", "small")))
+                    waits.append(time.monotonic() - began)
+                large.result()
+
+        self.measure(name, write_all)
+        print(f"| The slowest small write meanwhile | {max(waits) * 1000:.0f} | | | | |")
 
     def delete(self, item: Object) -> None:
         self.write(f"Delete the {item['kind']}", item, query="&delete=true")
@@ -145,21 +173,62 @@ class Bench:
                 "POST", "/v1/apply?ack=all", body, headers=headers, timeout=600, expect=(200, 202)))
         self.write("Settings: TLS, with that host", named("Settings", "default", tls={"profile": "Modern"}))
 
+    def list_routes(self) -> None:
+        self.measure("List them", lambda: self.cluster[0].api.call("GET", "/v1/routes", timeout=600))
+
+    def inherited(self) -> None:
+        bundle = "".join(self.authority.sign(self.authority.middle.subject, key, self.authority.middle.subject, key,
+                                             ca=True).public_bytes(Encoding.PEM).decode()
+                         for key in (self.authority.make_key() for _ in range(30)))
+        for (case, fields), count in itertools.product(large_fields(bundle).items(), self.bulk_sizes):
+            if self.cases and case not in self.cases:
+                continue
+            routes = [route(f"i{i}", f"i{i}.heirs.test", "web", namespace="heirs") for i in range(count)]
+            self.send(documents(policy("all", fields, "heirs"), backend("web", "127.0.0.1:9", namespace="heirs")))
+            self.write(f"Create {count} routes that inherit: {case}", *routes)
+            self.write("Edit the Policy", policy("all", {**fields, "denyMethods": ["TRACE"]}, "heirs"))
+            self.list_routes()
+            self.start()
+            self.write("Delete them", *routes, policy("all", fields, "heirs"), query="&delete=true")
+
+    def one_host(self) -> None:
+        self.send(documents(*(backend("common", "127.0.0.1:9", namespace=f"team{i}") for i in range(8))))
+        for case, count in itertools.product(matches(0), self.bulk_sizes):
+            if self.cases and case not in self.cases:
+                continue
+            extra, *routes = routes_of_one_host(case, range(count + 1))
+            self.write(f"Create {count} routes on one host: {case}", *routes)
+            self.write("Add one", extra)
+            self.delete(extra)
+            self.write("Edit them", *({**one, "spec": {**one["spec"], "accessLog": False}} for one in routes))
+            self.write_beside_others("Move them", *({**one, "spec": {**one["spec"], "path": f"/q{i}"}}
+                                                    for i, one in enumerate(routes)))
+            self.list_routes()
+            self.start()
+            self.write("Delete them", *routes, query="&delete=true")
+            batches = [documents(*routes[first::8]) for first in range(8)]
+            self.measure("Create them in 8 batches", lambda: list(map(self.send, batches)))
+            self.send(documents(*routes), "&delete=true")
+            self.settle()
+
     def start(self) -> None:
         node, peer = self.cluster
         node.kill()
         until(lambda: any(one["state"] == "dead" for one in peer.api.cluster()["members"]), "the peer notices", 60)
-        states = ["dead"]
+        states, starts = ["dead"], node.log().count("ready: why=")
 
         def is_ready() -> bool:
             member = next(one for one in peer.api.cluster()["members"] if one["name"] == node.name)
             if member["state"] != states[-1]:
                 states.append(member["state"])
-            return states[-1] == "alive" and node.log().count("ready: why=") == 2
+            return states[-1] == "alive" and node.log().count("ready: why=") > starts
 
-        self.cluster.restart(node, env=PRELOAD)
-        self.measure("Restart", lambda: until(is_ready, "the node is ready", 600, pause=0.1))
-        print(f"| The peer saw the restarted node as: {', '.join(states[1:])} | | | |")
+        def restart() -> None:
+            self.cluster.restart(node, env=PRELOAD)
+            until(is_ready, "the node is ready", 600, pause=0.1)
+
+        self.measure("Restart", restart)
+        print(f"| The peer saw the restarted node as: {', '.join(states[1:])} | | | | | |")
 
 
 def main() -> None:
@@ -168,7 +237,9 @@ def main() -> None:
     parser.add_argument("--bare", action="store_true", help="all routes share one Backend, and load sooner")
     parser.add_argument("--bulk", type=int, nargs="+", default=[500, 5000], help="routes in one apply; at most 25,000")
     parts = ["shared", "grants", "shards", "bulk", "certificates", "endpoints", "start", "patterns"]
-    parser.add_argument("--only", nargs="+", choices=parts, default=parts)
+    parser.add_argument("--only", nargs="+", choices=[*parts, "inherited", "one_host"], default=parts)
+    parser.add_argument("--cases", nargs="+", choices=[*large_fields(""), *matches(0)], default=[],
+                        help="for inherited and one_host; default: all")
     options = parser.parse_args()
     assert os.path.exists(PRELOAD["LD_PRELOAD"]), "build the target turn_times first"
     with tempfile.TemporaryDirectory() as folder:
@@ -176,7 +247,7 @@ def main() -> None:
         try:
             cluster[0].start(env=PRELOAD)
             cluster.restart(cluster[1], env=PRELOAD)
-            bench = Bench(cluster.wait_ready(), options.bulk)
+            bench = Bench(cluster.wait_ready(), options.bulk, options.cases)
             bench.send(documents(backend("common", "127.0.0.1:9"),
                                  bench.authority.certificate("all", "*.default.test", 0)))
             for first in range(0, options.routes, BATCH):
@@ -187,7 +258,8 @@ def main() -> None:
                 bench.send(documents(backend("common", "127.0.0.1:9", namespace=namespace), *objects))
             bench.settle()
             print(f"{machine.describe()}; {options.routes} routes; times in ms\n")
-            print("| Write | Latency | Turn, CPU / elapsed | Turn on the peer |\n| --- | --- | --- | --- |", flush=True)
+            print("| Write | Latency | Turn, CPU / elapsed | Turn on the peer | CPU, node / peer | MB |")
+            print("| --- " * 6 + "|", flush=True)
             for part in options.only:
                 getattr(bench, part)()
         finally:
