@@ -17,6 +17,7 @@ enum {
     TIMEOUT_MS = 2000,
     EARLY_BYTES = 1000,
     STALL_MS = 1000,
+    IDLE_PERIOD_MS = STALL_MS / 2, /* until the node has a cluster-wide limit */
     QUIET_REPORTS = 1,        /* per period; a relay that gets no more has nothing to wait for */
     HANDOFF_BYTES = 16 << 20, /* more than all buckets need */
 };
@@ -240,6 +241,9 @@ static void on_timer(uv_timer_t *timer)
     buf_deinit(&report);
     flush_pending(sync);
     send_snapshot(sync, now_ms);
+    if (!proxy_rates_exist(sync->proxy)) {
+        (void)uv_timer_start(timer, on_timer, IDLE_PERIOD_MS, PROXY_RATES_PERIOD_MS);
+    }
 }
 
 /* Runs when a worker rings the alarm, and when an urgent report has arrived for relaying. */
@@ -272,6 +276,10 @@ static void on_check(uv_check_t *check)
 {
     struct rate_sync *sync = check->data;
     proxy_rates_watch(sync->proxy, &sync->alarm);
+    if (proxy_rates_exist(sync->proxy) &&
+        uv_timer_get_due_in(&sync->timer) > PROXY_RATES_PERIOD_MS) {
+        (void)uv_timer_start(&sync->timer, on_timer, 0, PROXY_RATES_PERIOD_MS);
+    }
 }
 
 void rate_sync_start(struct rate_sync *sync, uv_loop_t *loop, struct gossip_net *net,
