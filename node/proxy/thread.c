@@ -95,6 +95,7 @@ static void on_turn_end(struct worker *worker)
     if (UNLIKELY(handshake_thread_has_jobs(&worker->io.handshakes) || worker->held != NULL)) {
         handshake_thread_watch(&worker->io);
         acceptor_release_held(worker);
+        io_loop_tick_soon(&worker->io); /* a starved thread causes no event */
     }
     if (UNLIKELY(worker->hellos != NULL)) {
         io_loop_catch_up(&worker->io); /* finished HTTP/2 frames must not wait for a signature */

@@ -18,12 +18,11 @@
 enum {
     H2_PATIENCE_BYTES = 1024, /* of a response: some clients acknowledge each 4 KiB, twice */
     H2_OUTBOUND_MAX = 10000,  /* frames that wait because the client does not read */
-    H2_WRITE_BYTES = 49152,   /* written at once, and one frame more */
+    H2_WRITE_BYTES = 73728,   /* written at once, and one frame more */
     H2_PAUSE_MS = 100,        /* without a stream, before GOAWAY */
     H2_READER_IDLE_MS = 5000, /* how long httpx reuses an idle connection by default */
     H2_UPLOAD_BYTES = 65536,
     H2_UPLOAD_WAIT_MS = 5000, /* between the two GOAWAYs */
-    H2_UNSENT_BYTES_MAX = 4 << 20,
     /* Reopened on receipt, also for a paused stream, when half of it is used. */
     H2_CONNECTION_WINDOW = 2 * RECEIVE_CHARGE_MAX,
 };
@@ -97,6 +96,7 @@ static void update_priority(struct client *client, struct h2_priority_update upd
 {
     struct h2 *h2 = client->h2;
     charge_frame(client, 1);
+    h2->prioritized = true;
     if (update.stream_id > h2->last_accepted) {
         h2->early_update = update;
     } else {
@@ -152,6 +152,7 @@ static void take_headers(struct client *client, const nghttp2_frame *frame,
         if (UNLIKELY(h2->early_update.stream_id == frame->hd.stream_id)) {
             set_priority(h2, frame->hd.stream_id, h2->early_update.priority);
         } else if (h2->head.priority.len != 0) {
+            h2->prioritized = true;
             set_priority(h2, frame->hd.stream_id, h2_block_priority(&h2->head));
         }
         bool is_first = client->start_ns == 0;
@@ -212,12 +213,14 @@ static int on_frame_recv(nghttp2_session *session, const nghttp2_frame *frame, v
         charge_reset(client->h2);
     } else if (frame->hd.type == NGHTTP2_PING && (frame->hd.flags & NGHTTP2_FLAG_ACK) != 0) {
         if (memcmp(frame->ping.opaque_data, probe_payload, sizeof(probe_payload)) != 0) {
-            if (!may_hide_requests(client)) {
+            if (!h2_round_trip_ping_ack(client->h2, &frame->ping) && !may_hide_requests(client)) {
                 say_last(client);
             }
         } else if (client->h2->probe_ms != 0) {
             send_notice(client);
         }
+    } else if (frame->hd.type == NGHTTP2_SETTINGS && (frame->hd.flags & NGHTTP2_FLAG_ACK) != 0) {
+        h2_round_trip_settings_ack(client->h2);
     }
     client->h2->in_block = false; /* no other frame may interrupt a header block */
     return 0;
@@ -329,7 +332,7 @@ static void end_session(struct client *client)
 }
 
 /* Frames go into the socket while it takes them, many at once. An urgent response cannot overtake
- * what is written, so the socket takes little more than it can send. */
+ * what is written, so a slow client gets one batch at a time. */
 static void pump(struct client *client)
 {
     struct h2 *h2 = client->h2;
@@ -339,13 +342,19 @@ static void pump(struct client *client)
     h2->mux.inside = true;
     while (n > 0 && sock_waiting(sock) < SOCK_FULL_BYTES) {
         const uint8_t *bytes;
-        unsent_limit_update(&h2->unsent, sock->fd, sock->sent, H2_UNSENT_BYTES_MAX, now_of(client));
-        sock->paced = sock->told_room && h2->unsent.bytes < H2_WRITE_BYTES;
-        size_t batch = sock->paced ? (size_t)H2_FRAME_BYTES : (size_t)H2_WRITE_BYTES;
+        uint64_t position = h2_output_position(client);
+        if (UNLIKELY(unsent_batch_is_over(&h2->batch, position, now_of(client))) &&
+            (nghttp2_session_want_write(h2->session) == 0 ||
+             !unsent_batch_begin(&h2->batch, sock))) {
+            n = 0;
+            break;
+        }
         buf_reset(out);
-        while (out->len < batch && (n = nghttp2_session_mem_send(h2->session, &bytes)) > 0) {
+        while (out->len < H2_WRITE_BYTES && position + out->len < h2->batch.end &&
+               (n = nghttp2_session_mem_send(h2->session, &bytes)) > 0) {
             if (UNLIKELY(h2->notice_at_end) && h2->parting) {
-                h2->notice_at_end = false; /* a new batch has room for this frame and GOAWAY */
+                h2->notice_at_end = false; /* one write has this frame and GOAWAY */
+                h2->batch.end = MAX(h2->batch.end, position + H2_WRITE_BYTES);
                 sock_write(sock, out->data, out->len);
                 buf_reset(out);
             }
@@ -538,6 +547,7 @@ void h2_begin(struct client *client)
     h2_block_init(&h2->head, defaults->header_bytes_max);
     h2_frames_init(&h2->frames);
     make_session(client);
+    h2->echo_sent_ms = worker_now(worker);
     const nghttp2_settings_entry settings[] = {
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS,
          defaults->h2_streams_max != 0 ? defaults->h2_streams_max : MUX_STREAMS_DEFAULT},

@@ -9,6 +9,7 @@
 #include "node/proxy/client/client_int.h"
 #include "node/proxy/client/client_stream.h"
 #include "node/proxy/client/h2.h"
+#include "node/proxy/io/unsent.h"
 
 enum { H2_FRAME_BYTES = 16384 - 9 }; /* of data: with its header one TLS record */
 
@@ -18,21 +19,25 @@ struct h2 {
     struct h2_block head; /* the header block that is coming in */
     struct h2_frames frames;
     struct h2_priority_update early_update; /* the latest one that preceded its request */
-    struct unsent_limit unsent;
+    struct unsent_batch batch;
     /* Positions in the socket's output; 0 once they are delivered. */
-    uint64_t data_end;      /* of the latest DATA frame */
-    uint64_t notice_end;    /* of the first GOAWAY */
-    uint64_t part_by_ms;    /* when h2_part stops waiting for a pause; 0: it was not called */
-    uint64_t probe_ms;      /* when h2_part sent its PING; 0: none since the latest request */
-    int32_t last_accepted;  /* stream; nghttp2's own number includes refused ones */
-    size_t head_size;       /* of the incoming header block so far, written as HTTP/1.1 */
-    bool in_block : 1;      /* `head` is incomplete */
-    bool pushing : 1;       /* inside h2_push */
-    bool has_closed : 1;    /* some streams wait for h2_release_closed */
-    bool flooded : 1;       /* the flood budget ran out */
-    bool stirred : 1;       /* a stream has become full, or is no more */
-    bool notice_at_end : 1; /* GOAWAY goes out with the end of the last open stream */
-    bool must_close : 1;    /* its listener or its relaying node is gone */
+    uint64_t data_end;       /* of the latest DATA frame */
+    uint64_t notice_end;     /* of the first GOAWAY */
+    uint64_t part_by_ms;     /* when h2_part stops waiting for a pause; 0: it was not called */
+    uint64_t probe_ms;       /* when h2_part sent its PING; 0: none since the latest request */
+    uint64_t echo_sent_ms;   /* of the SETTINGS or PING that is being timed; 0: none is */
+    uint32_t echo_us;        /* the shortest such time */
+    int32_t last_accepted;   /* stream; nghttp2's own number includes refused ones */
+    size_t head_size;        /* of the incoming header block so far, written as HTTP/1.1 */
+    bool in_block : 1;       /* `head` is incomplete */
+    bool pushing : 1;        /* inside h2_push */
+    bool has_closed : 1;     /* some streams wait for h2_release_closed */
+    bool flooded : 1;        /* the flood budget ran out */
+    bool stirred : 1;        /* a stream has become full, or is no more */
+    bool notice_at_end : 1;  /* GOAWAY goes out with the end of the last open stream */
+    bool must_close : 1;     /* its listener or its relaying node is gone */
+    bool prioritized : 1;    /* the client has sent a priority */
+    bool echo_confirmed : 1; /* by a PING */
     bool parting : 1;
     bool parted : 1;
 };
@@ -84,6 +89,14 @@ void h2_refuse_streams(struct client *client);
 void h2_arm(struct client_mux *mux, uint64_t due_ms);
 /* The last one has gone. */
 void h2_idle(struct client *client);
+
+/* ---- h2_round_trip.c ---- */
+
+void h2_round_trip_settings_ack(struct h2 *h2);
+/* Returns false if the PING had another purpose. */
+bool h2_round_trip_ping_ack(struct h2 *h2, const nghttp2_ping *ping);
+/* client_mux_ops.round_trip_us */
+uint32_t h2_round_trip_us(const struct client_mux *mux);
 
 /* ---- h2_stream.c ---- */
 

@@ -4,7 +4,6 @@
 #include "node/base/mem.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/client/h2_int.h"
-#include "node/proxy/io/round_trip.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -151,11 +150,6 @@ static size_t credit(struct client_stream *base)
     return size > 0 ? (size_t)size : 0;
 }
 
-static uint32_t round_trip_us(const struct client_mux *mux)
-{
-    return io_round_trip_us(client_of_conn(mux->conn)->sock.fd);
-}
-
 void h2_stream_end(struct h2_stream *stream, bool has_trailers)
 {
     if (UNLIKELY(stream->base.delays_end)) {
@@ -202,6 +196,14 @@ static void put_trailers(struct h2_stream *stream)
     }
 }
 
+/* Whether other streams would fill the batch while this one, which nghttp2 has preferred, reads
+ * more from its endpoint. */
+static bool would_lose_turn(const struct h2_stream *stream)
+{
+    const struct h2 *h2 = stream->client->h2;
+    return h2->prioritized && h2->mux.streams->next != NULL && stream->body_sent >= SOCK_FULL_BYTES;
+}
+
 static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *room, size_t len,
                        uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
@@ -232,6 +234,8 @@ static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *room, size
     } else if (n == 0) {
         stream->waits = true;
         return NGHTTP2_ERR_DEFERRED;
+    } else if (stream->out.len + stream->lent_len == 0 && would_lose_turn(stream)) {
+        unsent_batch_end(&h2->batch);
     }
     h2->mux.moved_ms = worker_now(worker_of(stream));
     h2->data_end = h2_output_position(stream->client) + worker_of(stream)->head_out.len + n;
@@ -327,7 +331,7 @@ const struct client_mux_ops h2_mux_ops = {
     .reset = mux_reset,
     .open_window = open_window,
     .credit = credit,
-    .round_trip_us = round_trip_us,
+    .round_trip_us = h2_round_trip_us,
     .on_early_success = open_windows,
     .arm = h2_arm,
     .local = mux_local,

@@ -12,9 +12,6 @@
 enum {
     POLL_MIN_MS = 100,
     POLL_MAX_MS = 2000,
-    SAMPLE_MS = 40,
-    UNSENT_MS = 10, /* at most a quarter of a sample, or filling the queue would raise its limit */
-    FAST_BYTES = 64 << 10,
 };
 
 /* The kernel counts a FIN as one byte. */
@@ -60,32 +57,4 @@ uint64_t delivery_wait_ms(uint64_t progress_ms, uint32_t limit_ms, uint64_t now_
         return 0;
     }
     return MIN(MIN(silent_ms + POLL_MIN_MS, (uint64_t)POLL_MAX_MS), limit_ms - silent_ms);
-}
-
-void unsent_limit_update(struct unsent_limit *limit, int fd, uint64_t written, uint32_t bytes_max,
-                         uint64_t now_ms)
-{
-    if (written < UNSENT_BYTES_MIN) {
-        return;
-    }
-    uint64_t elapsed_ms = now_ms - limit->since_ms;
-    uint64_t wanted = (written - limit->written) * UNSENT_MS / MAX(elapsed_ms, (uint64_t)SAMPLE_MS);
-    if (wanted > FAST_BYTES) {
-        wanted *= 2; /* saves wake-ups; the path itself holds much more at this rate */
-    }
-    /* The limit rises immediately, and falls by at most half per sample. */
-    uint32_t bytes = limit->bytes >> MIN(elapsed_ms / SAMPLE_MS, (uint64_t)31);
-    if (elapsed_ms >= SAMPLE_MS) {
-        limit->since_ms = now_ms;
-        limit->written = written;
-    }
-    bytes = MAX(bytes, (uint32_t)UNSENT_BYTES_MIN);
-    while (bytes < bytes_max && bytes < wanted) {
-        bytes *= 2;
-    }
-    if (bytes != limit->bytes) {
-        limit->bytes = bytes;
-        /* On failure the kernel only holds more. */
-        (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){(int)bytes}, sizeof(int));
-    }
 }

@@ -14,7 +14,6 @@
 enum {
     /* So little output leaves in the first flight, and is not worth measuring before a close. */
     DELIVERY_SMALL_BYTES = 16384,
-    UNSENT_BYTES_MIN = 16 << 10,
 };
 
 struct delivery {
@@ -41,18 +40,5 @@ static inline uint64_t delivery_reading_ms(uint32_t timeout_ms, uint64_t bytes)
     const uint64_t bytes_per_timeout = 450000;
     return timeout_ms * MAX(bytes, bytes_per_timeout) / bytes_per_timeout;
 }
-
-/* Limits the bytes that the kernel holds but has not sent yet to 10 or 20 ms at the current rate,
- * so that a writer follows the peer's pace. All zero is no limit. */
-struct unsent_limit {
-    uint64_t since_ms; /* the current sample of the rate began */
-    uint64_t written;  /* by then */
-    uint32_t bytes;
-};
-
-/* Call between writes. It makes a system call only when the limit changes. bytes_max is a
- * power of two. */
-void unsent_limit_update(struct unsent_limit *limit, int fd, uint64_t written, uint32_t bytes_max,
-                         uint64_t now_ms);
 
 #endif

@@ -13,6 +13,7 @@ enum {
     MAILS_MAX = 1 << 18, /* before a worker starts, each socket of a port range takes one */
     BEHIND_MS = 10, /* a worker is behind if a turn takes this long, or so many batches are full */
     BEHIND_BATCHES = 4,
+    TICK_GAP_MAX_MS = 500,
 };
 
 static struct worker *owner_of(struct io_loop *io)
@@ -100,28 +101,33 @@ static void on_tick(uv_timer_t *timer)
     io->now_ms = uv_now(&io->loop);
     sock_start_waiting(io);
     wheel_advance(&io->wheel, io->now_ms, on_timeout, io);
-    if (!io->ops->on_tick(owner_of(io)) && io->wheel.count == 0) {
-        io->ticking = false;
-        (void)uv_timer_stop(timer); /* cannot fail */
+    io->tick_ms = UINT64_MAX;
+    if (io->ops->on_tick(owner_of(io)) || io->late != NULL) {
+        io_loop_tick_soon(io);
+    }
+    if (io->wheel.count != 0) {
+        io_loop_tick_by(io, wheel_next_ms(&io->wheel, io->now_ms + TICK_GAP_MAX_MS));
     }
     io_loop_flush(io);
 }
 
-void io_loop_start_ticker(struct io_loop *io)
+void io_loop_tick_by(struct io_loop *io, uint64_t due_ms)
 {
-    if (io->ticking || io->stopping) {
-        return;
+    if (due_ms < io->tick_ms && !io->stopping) {
+        uint64_t now_ms = uv_now(&io->loop);
+        io->tick_ms = due_ms;
+        (void)uv_timer_start(&io->ticker, on_tick, MAX(due_ms, now_ms + 1) - now_ms, 0);
     }
-    io->ticking = true;
-    if (io->wheel.count == 0) {
-        wheel_restart(&io->wheel, io->now_ms);
-    }
-    (void)uv_timer_start(&io->ticker, on_tick, WHEEL_TICK_MS, WHEEL_TICK_MS);
 }
 
 void io_loop_set_deadline(struct io_loop *io, struct wheel_entry *entry, uint64_t deadline_ms)
 {
-    io_loop_start_ticker(io);
+    if (UNLIKELY(deadline_ms < io->tick_ms)) {
+        if (io->wheel.count == 0) {
+            wheel_restart(&io->wheel, io->now_ms);
+        }
+        io_loop_tick_by(io, (io->now_ms / WHEEL_TICK_MS + 1) * WHEEL_TICK_MS);
+    }
     wheel_set(&io->wheel, entry, deadline_ms);
 }
 
@@ -234,6 +240,7 @@ void io_loop_init(struct io_loop *io, const struct io_loop_ops *ops)
     loop_init(loop);
     io->ops = ops;
     io->now_ms = uv_now(loop);
+    io->tick_ms = UINT64_MAX;
     io->tasks.end = &io->tasks.first;
     io->last.end = &io->last.first;
     poller_init(&io->poller);

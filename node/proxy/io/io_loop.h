@@ -24,7 +24,7 @@ struct io_loop_ops {
     /* Takes ownership of the mail. */
     void (*on_mail)(struct worker *worker, struct mail *mail);
     void (*on_timeout)(struct worker *worker, struct wheel_entry *entry);
-    /* Runs every WHEEL_TICK_MS while the ticker is on. Returning true keeps it on. */
+    /* Runs at least twice a second while a timeout is set. True asks for the very next tick. */
     bool (*on_tick)(struct worker *worker);
     /* Runs after each batch of events and before the thread sleeps. Must call io_loop_catch_up. */
     void (*on_turn_end)(struct worker *worker);
@@ -43,8 +43,8 @@ struct io_loop {
     char scratch[IO_SCRATCH_BYTES]; /* the bytes that were read last */
 
     const struct io_loop_ops *ops;
-    uint64_t now_ms; /* uv_now at the start of the current batch or callback */
-    bool ticking;
+    uint64_t now_ms;  /* uv_now at the start of the current batch or callback */
+    uint64_t tick_ms; /* when the ticker fires; UINT64_MAX: it is off */
     bool stopping;
     bool is_shared;          /* by several tenants; the owner keeps this current */
     bool has_work;           /* the owner sets this to get another turn without an event */
@@ -96,7 +96,16 @@ void io_loop_defer_last(struct io_loop *io, struct task *task, void (*run)(struc
 /* Whether several tenants share the worker, and it does not keep up with its events. */
 bool io_loop_is_behind(const struct io_loop *io);
 
-void io_loop_start_ticker(struct io_loop *io);
+/* The ticker skips ticks at which no timeout is due. These two ask for an earlier one. */
+void io_loop_tick_by(struct io_loop *io, uint64_t due_ms);
+
+static inline void io_loop_tick_soon(struct io_loop *io)
+{
+    if (UNLIKELY(io->tick_ms > io->now_ms + WHEEL_TICK_MS)) {
+        io_loop_tick_by(io, io->now_ms + WHEEL_TICK_MS);
+    }
+}
+
 void io_loop_set_deadline(struct io_loop *io, struct wheel_entry *entry, uint64_t deadline_ms);
 
 static inline void io_loop_set_timeout(struct io_loop *io, struct wheel_entry *entry,

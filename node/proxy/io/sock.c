@@ -38,7 +38,7 @@ void sock_init(struct sock *sock, struct worker *worker, const struct sock_ops *
     sock->eof = sock->dirty = false;
     sock->late = sock->fresh = sock->ready = sock->start = sock->unread = false;
     sock->connecting = sock->writing = sock->told_room = sock->full = sock->want_drain = false;
-    sock->finished = sock->corked = sock->paced = sock->write_dead = sock->closing = false;
+    sock->finished = sock->corked = sock->write_dead = sock->closing = false;
 }
 
 /* EADDRNOTAVAIL means either that no port is free or that the node has no source address for this
@@ -266,6 +266,7 @@ void sock_start_late(struct sock *sock)
     if (!sock->late && !sock->watched && !sock->closing) {
         sock->late = true;
         DL_APPEND2(io_loop_of(sock->worker)->late, sock, list_prev, list_next);
+        io_loop_tick_soon(io_loop_of(sock->worker));
     }
 }
 
@@ -348,10 +349,10 @@ static __attribute__((noinline)) ssize_t send_all(struct sock *sock, const char 
 
 /* Send the queue and the piece behind it, once. Returns what the kernel took, or -1 and errno. */
 static inline __attribute__((always_inline)) ssize_t sock_send(struct sock *sock, const char *bytes,
-                                                               size_t len, int flags)
+                                                               size_t len)
 {
     const struct chunk *head = sock->out.head;
-    flags |= MSG_NOSIGNAL | (sock->corked ? MSG_MORE : 0);
+    int flags = MSG_NOSIGNAL | (sock->corked ? MSG_MORE : 0);
     if (head != NULL && head->next == NULL && len == 0) {
         return direct_send(sock->fd, head->bytes + head->start, head->end - head->start, flags);
     }
@@ -372,7 +373,7 @@ size_t sock_send_wire(struct sock *sock, const char *bytes, size_t len)
 {
     size_t taken = 0;
     if (!sock->writing) {
-        ssize_t n = sock_send(sock, bytes, len, sock->paced ? MSG_EOR : 0);
+        ssize_t n = sock_send(sock, bytes, len);
         if (n < 0 && errno != EAGAIN && errno != EINTR) {
             sock->failed = errno;
             sock->write_dead = true;
@@ -418,7 +419,7 @@ void sock_write(struct sock *sock, const char *bytes, size_t len)
         return;
     }
     if (len >= SOCK_DIRECT_BYTES && !sock->writing && !sock->connecting) {
-        ssize_t n = sock_send(sock, bytes, len, sock->paced ? MSG_EOR : 0);
+        ssize_t n = sock_send(sock, bytes, len);
         if (n < 0 && errno != EAGAIN && errno != EINTR) {
             sock->failed = errno;
             sock->write_dead = true;
@@ -448,7 +449,7 @@ size_t sock_send_file(struct sock *sock, int file, uint64_t offset, size_t len)
     if (sock->out.len != 0) {
         bool corked = sock->corked;
         sock->corked = true; /* the head leaves with the body */
-        n = sock_send(sock, NULL, 0, 0);
+        n = sock_send(sock, NULL, 0);
         sock->corked = corked;
         (void)sock_taken(sock, (size_t)MAX(n, 0));
     }
@@ -520,7 +521,7 @@ void sock_push(struct sock *sock)
     if (sock->out.len == 0) {
         return;
     }
-    ssize_t n = sock_send(sock, NULL, 0, 0);
+    ssize_t n = sock_send(sock, NULL, 0);
     if (n > 0) {
         (void)sock_taken(sock, (size_t)n);
     }
@@ -544,6 +545,15 @@ static __attribute__((noinline)) void sock_wait_writable(struct sock *sock)
     } else if (!sock->told_room) {
         sock->told_room = true;
         poller_change(&io_loop_of(sock->worker)->poller, sock->fd, &sock->item, true);
+    }
+}
+
+void sock_wait_for_room(struct sock *sock)
+{
+    if (!sock->closing) {
+        sock->want_drain = true;
+        sock->told_room = false; /* the kernel reports room only after a write or poll found none */
+        sock_wait_writable(sock);
     }
 }
 
@@ -605,7 +615,7 @@ static ssize_t settle_once(struct sock *sock)
     if (sock->out.len == 0) {
         return 0;
     }
-    ssize_t n = sock_send(sock, NULL, 0, 0);
+    ssize_t n = sock_send(sock, NULL, 0);
     if (n < 0 && errno != EAGAIN && errno != EINTR) {
         tell_failure(sock, errno);
         return -1;

@@ -90,8 +90,6 @@ struct sock {
     bool want_drain : 1;
     bool finished : 1; /* the sending direction was shut */
     bool corked : 1;   /* sock_finish follows, so the last segment waits to carry the FIN */
-    /* The kernel must not merge large writes, because it checks unsent_limit only between them. */
-    bool paced : 1;
     bool write_dead : 1;
     bool closing : 1;
     bool unread : 1; /* the owner reads by itself: on_readable */
@@ -176,6 +174,10 @@ void sock_push(struct sock *sock);
 
 /* on_drain when nothing waits any more, at the earliest in this event's settle. */
 void sock_want_drain(struct sock *sock);
+
+/* Holds output back until the kernel reports room, although it has refused no write. on_drain
+ * follows. */
+void sock_wait_for_room(struct sock *sock);
 
 /* Send FIN, with TLS close_notify before it. The socket fails if output still waits. */
 void sock_finish(struct sock *sock);

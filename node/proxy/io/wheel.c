@@ -70,6 +70,17 @@ void wheel_clear(struct wheel *wheel, struct wheel_entry *entry)
     }
 }
 
+uint64_t wheel_next_ms(const struct wheel *wheel, uint64_t limit_ms)
+{
+    for (uint64_t tick = wheel->tick; tick * WHEEL_TICK_MS < limit_ms; tick++) {
+        const struct wheel_entry *head = &wheel->slots[tick % WHEEL_SLOTS];
+        if (head->next != head) {
+            return tick * WHEEL_TICK_MS;
+        }
+    }
+    return limit_ms;
+}
+
 void wheel_advance(struct wheel *wheel, uint64_t now_ms, wheel_fire_fn fire, void *ctx)
 {
     uint64_t last = now_ms / WHEEL_TICK_MS;

@@ -83,6 +83,9 @@ static inline void wheel_relax(struct wheel_entry *entry)
 /* Take the entry out; needed before its memory goes. */
 void wheel_clear(struct wheel *wheel, struct wheel_entry *entry);
 
+/* When wheel_advance next has an entry to look at, but at most limit_ms. */
+uint64_t wheel_next_ms(const struct wheel *wheel, uint64_t limit_ms);
+
 /* Fire everything that is due at now_ms. */
 void wheel_advance(struct wheel *wheel, uint64_t now_ms, wheel_fire_fn fire, void *ctx);
 

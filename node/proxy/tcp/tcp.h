@@ -32,6 +32,7 @@
 #include "node/proxy/exchange/exchange.h"
 #include "node/proxy/io/poller.h"
 #include "node/proxy/io/splice.h"
+#include "node/proxy/io/unsent.h"
 #include "node/proxy/route/queue.h"
 #include "node/proxy/tcp/tcp_port.h"
 #include "node/proxy/worker/handshake_queue.h"

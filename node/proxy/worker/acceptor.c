@@ -329,7 +329,7 @@ void acceptor_pause(struct acceptor *acceptor)
         counter_add(&acceptor->paused_count, 1);
         acceptor->worker->accepting_paused = true;
         unwatch(acceptor);
-        io_loop_start_ticker(&acceptor->worker->io); /* which resumes it */
+        io_loop_tick_soon(&acceptor->worker->io); /* which resumes it */
     }
 }
 

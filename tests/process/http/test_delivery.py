@@ -293,3 +293,12 @@ def test_little_is_written_ahead_of_an_urgent_response(world):
     until(lambda: driver.metrics()["skein_requests_total"] == 2, "the node has the request")
     assert peer.answer(urgent)[0] == 404
     assert len(large.body) < 300_000
+
+
+def test_batches_complete_the_responses_of_all_priorities(world):
+    driver, _ = world(answer=response(BODY * 10))
+    with contextlib.closing(h2.Peer(narrow(driver.port), window=1 << 30)) as peer:
+        peer.send(h2.window_update(0, 1 << 30))
+        peer.credit += 1 << 30
+        streams = [peer.open(fields=[("priority", priority)]) for priority in ("u=5", "u=3, i", "u=3, i", "u=0")]
+        assert all(peer.answer(stream)[2] == BODY * 10 for stream in streams)

@@ -168,6 +168,21 @@ static void test_a_very_long_sleep(void **state)
     assert_int_equal(world.wheel.count, 0);
 }
 
+static void test_next_skips_empty_slots(void **state)
+{
+    (void)state;
+    static struct wheel wheel;
+    struct wheel_entry entry = {0};
+    wheel_init(&wheel, 1000);
+    assert_int_equal(wheel_next_ms(&wheel, 1500), 1500);
+    wheel_set(&wheel, &entry, 1310);
+    assert_int_equal(wheel_next_ms(&wheel, 1500), 1350);
+    assert_int_equal(wheel_next_ms(&wheel, 1200), 1200);
+    wheel_set(&wheel, &entry, 900);
+    assert_int_equal(wheel_next_ms(&wheel, 1500), 1050);
+    wheel_clear(&wheel, &entry);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -176,6 +191,7 @@ int main(void)
         cmocka_unit_test(test_callbacks_may_change_the_wheel),
         cmocka_unit_test(test_random_against_a_list),
         cmocka_unit_test(test_a_very_long_sleep),
+        cmocka_unit_test(test_next_skips_empty_slots),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -114,7 +114,7 @@ static int setup(void **state)
         worker->io.idx = i;
         worker->reader = &catalog.qsbr.readers[i];
         worker->io.tasks.end = &worker->io.tasks.first;
-        worker->io.ticking = true; /* time is told by the test */
+        worker->io.tick_ms = 0; /* time is told by the test */
         rng_init(&worker->io.rng, 7);
         loop_init(&worker->io.loop);
         mailbox_open(&worker->io.box, &worker->io.loop, 100, on_mail, worker);

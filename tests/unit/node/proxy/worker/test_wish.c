@@ -51,7 +51,7 @@ static int set_up(void **state)
     world.proxy->wishes = mem_new(sizeof(*world.proxy->wishes));
     wish_box_init(world.proxy->wishes, on_told, NULL);
     world.worker->proxy = world.proxy;
-    world.worker->io.ticking = true; /* no timer is needed */
+    world.worker->io.tick_ms = 0; /* no timer is needed */
     world.worker->io.tasks.end = &world.worker->io.tasks.first;
     wheel_init(&world.worker->io.wheel, 1000);
     for (size_t i = 0; i < WISHERS; i++) {
