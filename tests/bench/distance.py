@@ -31,7 +31,9 @@ import tlsfiles  # noqa: E402
 from origin import listens, user_line  # noqa: E402
 from support import h2, quic  # noqa: E402
 from support.api import backend, documents, route  # noqa: E402
+from support.cluster import Node  # noqa: E402
 from support.link import Link, slow_link  # noqa: E402
+from support.wait import until  # noqa: E402
 
 ROUND_TRIP_S = 0.1
 LIMIT_S = 15  # of a transfer
@@ -46,13 +48,28 @@ CADDY = shutil.which("caddy") or "/usr/bin/caddy"
 
 
 class Skein(routers.Skein):
-    is_grpc = False
+    is_grpc = is_relayed = False
+
+    def __init__(self, plan: routers.Plan) -> None:
+        super().__init__(plan)
+        self.nodes: list[Node] = []
+
+    def start_node(self, node: Node, port: int) -> None:
+        seeds = [other.gossip_address for other in self.nodes]
+        self.nodes.append(node)
+        node.program = self.program or node.program
+        with machine.pinned(machine.ROUTER_CPUS):
+            node.start(join=seeds, extra=["--log.level", "warn", "--listen.https", f"0.0.0.0:{port}",
+                                          "--node.labels", f"name={node.name}", "--cluster.ownerJoin", "300ms"])
+        node.wait_ready()
 
     def start(self) -> "Skein":
         tls = self.plan.tls
-        with machine.pinned(machine.ROUTER_CPUS):
-            self.node.start(extra=["--log.level", "warn", "--listen.https", f"0.0.0.0:{PORT}"])
-        self.process = self.node.wait_ready().process
+        self.start_node(self.node, PORT)
+        if self.is_relayed:
+            self.start_node(Node(self.folder, "owner", os.path.join(self.folder, "cluster.key"), workers=1), PORT + 1)
+            self.api.apply({"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": "name=owner"}})
+            until(lambda: all(node.api.metric("skein_owner_members") == 2 for node in self.nodes), "the owner is known")
         self.api.apply(documents(
             {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": {"http3": True}}},
             {"kind": "Certificate", "metadata": {"name": "web"},
@@ -61,16 +78,16 @@ class Skein(routers.Skein):
             route("web", HOST, "web", tls={"termination": "Edge", "certificate": "web"})))
         return self
 
+    def pids(self) -> list[int]:
+        return [node.process.pid for node in self.nodes]
+
     def stop(self) -> None:
-        self.node.end()
+        for node in self.nodes:
+            node.end()
 
 
 class Baseline(Skein):
     name, program = routers.Baseline.name, routers.Baseline.program
-
-    def start(self) -> Skein:
-        self.node.program = self.program
-        return super().start()
 
 
 class Peer(routers.Router):
@@ -104,7 +121,7 @@ class Haproxy(Peer):
     name, program = "haproxy", routers.HAPROXY
 
     def command(self, endpoint: str, tls: tlsfiles.TlsFiles) -> list[str]:
-        lines = ["global", "maxconn 100", "listen web", "mode http",
+        lines = ["global", "maxconn 1000", "listen web", "mode http",
                  *(f"timeout {what} 30s" for what in ("connect", "client", "server")),
                  f"bind :{PORT} ssl crt {tls.bundle} alpn h2,http/1.1",
                  f"server one {endpoint}{' proto h2' if self.is_grpc else ''}", ""]
@@ -123,8 +140,9 @@ class Caddy(Peer):
                 self.program, "run", "--config", self.write("Caddyfile", "\n".join(lines))]
 
 
-ROUTERS: dict[str, Any] = {kind.name: kind for kind in (Skein, Baseline, Nginx, Haproxy, Caddy) if kind is Skein
-                           or (kind.program and os.path.exists(kind.program))}
+ROUTERS: dict[str, Any] = {kind.name: kind
+                           for kind in routers.with_other_builds((Skein, Baseline, Nginx, Haproxy, Caddy))
+                           if kind is Skein or (kind.program and os.path.exists(kind.program))}
 
 
 # ---- clients: each returns the figure of its cell ----
@@ -217,14 +235,24 @@ def upload_after_others(run: Run, are_idle: bool) -> float:
         return (time.monotonic() - start) / ROUND_TRIP_S
 
 
-def kilobytes_ahead(run: Run) -> float:
-    """Of a download, between the request for an urgent response and that response."""
+def kilobytes_ahead(run: Run, size: int = 1000, after: int = 3 * MB) -> float:
+    """Of a download, between the request for an urgent response and its end. Each round asks at another moment."""
+    after += random.Random(run.seed).randrange(after // 8)
     with http2(run) as peer:
         large = peer.open(f"/{40 * MB}", host=HOST, scheme="https", fields=[("priority", "u=5")])
-        peer.until(lambda: len(large.body) > 3 * MB)
+        peer.until(lambda: len(large.body) > after)
         before = len(large.body)
-        assert len(peer.ask("/1000", host=HOST, scheme="https", fields=[("priority", "u=0")])[2]) == 1000
+        assert len(peer.ask(f"/{size}", host=HOST, scheme="https", fields=[("priority", "u=0")])[2]) == size
         return (len(large.body) - before) / 1000
+
+
+def many_clients(size: int, count: int, *options: Any) -> float:
+    """Each of 50 clients fetches `count` responses."""
+    start = time.monotonic()
+    text = output("h2load", "-c", 50, "-n", 50 * count, f"--connect-to={Link.NEAR}:{PORT}", *options,
+                  f"https://{HOST}:{PORT}/{size}")
+    assert f"({50 * count * size}) data" in text, text
+    return (time.monotonic() - start) / ROUND_TRIP_S
 
 
 class Cell(NamedTuple):
@@ -234,20 +262,29 @@ class Cell(NamedTuple):
     routers: tuple[str, ...] = tuple(ROUTERS)
     rate_bits: int = 200_000_000
     loss: float = 0.0
+    is_relayed: bool = False
 
 
 WITH_DIRECT = (*ROUTERS, "direct")
-WITH_HTTP3 = tuple(name for name in ROUTERS if name not in ("nginx", "haproxy"))
+WITH_HTTP3 = tuple(name for name in ROUTERS if not name.startswith(("nginx", "haproxy")))
+ONLY_SKEIN = tuple(name for name, kind in ROUTERS.items() if issubclass(kind, Skein))
 CELLS = {
     "grpc": Cell("gRPC, 20 MB from a distant endpoint", grpc_download, routers=WITH_DIRECT),
     "upload-h1": Cell("Upload of 40 MB, HTTP/1.1", lambda run: upload(run, "1.1"), routers=WITH_DIRECT),
     "upload-h2": Cell("Upload of 40 MB, HTTP/2", lambda run: upload(run, "2")),
+    "upload-relayed": Cell("Upload of 40 MB, HTTP/2 through a non-owner", lambda run: upload(run, "2"),
+                           routers=ONLY_SKEIN, is_relayed=True),
     "upload-h3": Cell("Upload of 40 MB, HTTP/3", lambda run: upload(run, "3"), routers=WITH_HTTP3),
     "idle": Cell("Upload of 3 MB beside four idle streams", lambda run: upload_after_others(run, True), ("bbr",)),
     "idle-none": Cell("The same without them", lambda run: upload_after_others(run, False), ("bbr",)),
     "loss-h2": Cell("3 MB with 1% loss, HTTP/2", lambda run: download(run, "2"), loss=0.01),
     "loss-h3": Cell("3 MB with 1% loss, HTTP/3", lambda run: download(run, "3"), ("bbr",), WITH_HTTP3, loss=0.01),
     "urgent": Cell("kB ahead of an urgent HTTP/2 response", kilobytes_ahead, rate_bits=10_000_000),
+    "urgent-large": Cell("The same if it has 1 MB", lambda run: kilobytes_ahead(run, MB), rate_bits=10_000_000),
+    "urgent-slow": Cell("kB ahead at 1 Mbit/s", lambda run: kilobytes_ahead(run, after=MB // 2), rate_bits=1_000_000),
+    "many": Cell("50 clients, 1 MB each with 1% loss", lambda _: many_clients(MB, 1), loss=0.01),
+    "many-streams": Cell("50 clients, 12 responses of 80 kB each",
+                         lambda _: many_clients(80_000, 12, "-m", 6, "-H", "priority: u=2"), rate_bits=100_000_000),
 }
 
 
@@ -271,7 +308,7 @@ def measure(run: Run) -> tuple[float, float]:
         router = routers.Direct(endpoint)
         if run.router != "direct":
             router = ROUTERS[run.router](routers.Plan(run.folder, [(HOST, [endpoint])], tls=run.tls))
-            router.is_grpc = is_grpc
+            router.is_grpc, router.is_relayed = is_grpc, cell.is_relayed
             stack.callback(router.stop)
             router.start()
         link.configure(int(ROUND_TRIP_S * 1000), cell.rate_bits, cell.loss, seed=run.seed)

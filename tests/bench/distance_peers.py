@@ -19,13 +19,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
-    def respond(self, size: int, pieces: Iterator[bytes]) -> None:
+    def handle(self) -> None:
         with contextlib.suppress(ConnectionError):
-            self.send_response(200)
-            self.send_header("Content-Length", str(size))
-            self.end_headers()
-            for piece in pieces:
-                self.wfile.write(piece)
+            super().handle()
+
+    def respond(self, size: int, pieces: Iterator[bytes]) -> None:
+        self.send_response(200)
+        self.send_header("Content-Length", str(size))
+        self.end_headers()
+        for piece in pieces:
+            self.wfile.write(piece)
 
     def do_GET(self) -> None:
         size = int(self.path[1:])
@@ -33,9 +36,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         size, taken = int(self.headers["Content-Length"]), 0
-        with contextlib.suppress(ConnectionError):
-            while piece := self.rfile.read(min(size - taken, 1 << 18)):
-                taken += len(piece)
+        while piece := self.rfile.read(min(size - taken, 1 << 18)):
+            taken += len(piece)
         self.respond(len(str(taken)), iter([str(taken).encode()]))
 
     def log_message(self, *_: Any) -> None:
@@ -43,6 +45,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 def serve_http(port: str) -> None:
+    http.server.ThreadingHTTPServer.request_queue_size = 1024
     http.server.ThreadingHTTPServer(("", int(port)), Handler).serve_forever()
 
 
