@@ -311,6 +311,8 @@ def measure(run: Run) -> tuple[float, float]:
             router.is_grpc, router.is_relayed = is_grpc, cell.is_relayed
             stack.callback(router.stop)
             router.start()
+            if not is_grpc:
+                curl(run, "2", "/1000")  # the first handshake of a process also initializes its TLS library
         link.configure(int(ROUND_TRIP_S * 1000), cell.rate_bits, cell.loss, seed=run.seed)
         before = machine.cpu_ns(router.pids())
         try:
