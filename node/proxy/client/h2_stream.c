@@ -287,6 +287,10 @@ static void send_data(struct client_stream *base, const char *bytes, size_t len)
     if (stream->lent_len != 0) {
         chunkq_put(&worker_of(stream)->io.chunks, &stream->out, stream->lent, stream->lent_len);
         stream->lent_len = 0;
+        if (stream->out.len >= UNSENT_BATCH_MIN && !base->ended) {
+            /* Before the end of the turn, the endpoint would be read several more times. */
+            client_stream_report_backlog(base, stream->out.len);
+        }
     }
     h2->stirred = h2->stirred || (!base->full && stream->out.len > SOCK_FULL_BYTES);
 }
