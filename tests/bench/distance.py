@@ -246,13 +246,14 @@ def kilobytes_ahead(run: Run, size: int = 1000, after: int = 3 * MB) -> float:
         return (len(large.body) - before) / 1000
 
 
-def many_clients(size: int, count: int, *options: Any) -> float:
-    """Each of 50 clients fetches `count` responses."""
-    start = time.monotonic()
+def many_clients(run: Run, size: int, count: int, *options: Any) -> float:
+    """Each of 50 clients fetches `count` responses. Returns the mean round trips of one."""
+    log = Path(run.folder, "requests")
     text = output("h2load", "-c", 50, "-n", 50 * count, f"--connect-to={Link.NEAR}:{PORT}", *options,
-                  f"https://{HOST}:{PORT}/{size}")
+                  f"--log-file={log}", f"https://{HOST}:{PORT}/{size}")
     assert f"({50 * count * size}) data" in text, text
-    return (time.monotonic() - start) / ROUND_TRIP_S
+    times_us = [int(line.split()[2]) for line in log.read_text("ascii").splitlines()]
+    return sum(times_us) / len(times_us) / 1e6 / ROUND_TRIP_S
 
 
 class Cell(NamedTuple):
@@ -282,9 +283,10 @@ CELLS = {
     "urgent": Cell("kB ahead of an urgent HTTP/2 response", kilobytes_ahead, rate_bits=10_000_000),
     "urgent-large": Cell("The same if it has 1 MB", lambda run: kilobytes_ahead(run, MB), rate_bits=10_000_000),
     "urgent-slow": Cell("kB ahead at 1 Mbit/s", lambda run: kilobytes_ahead(run, after=MB // 2), rate_bits=1_000_000),
-    "many": Cell("50 clients, 1 MB each with 1% loss", lambda _: many_clients(MB, 1), loss=0.01),
+    "many": Cell("50 clients, 1 MB each with 1% loss", lambda run: many_clients(run, MB, 1), loss=0.01),
     "many-streams": Cell("50 clients, 12 responses of 80 kB each",
-                         lambda _: many_clients(80_000, 12, "-m", 6, "-H", "priority: u=2"), rate_bits=100_000_000),
+                         lambda run: many_clients(run, 80_000, 12, "-m", 6, "-H", "priority: u=2"),
+                         rate_bits=100_000_000),
 }
 
 
@@ -359,6 +361,7 @@ def main() -> None:
     print(machine.describe(), routers.versions(), sep="\n")
     print("Caddy", output(CADDY, "version").strip() if "caddy" in ROUTERS else "is not installed", flush=True)
     with tempfile.TemporaryDirectory() as folder, concurrent.futures.ProcessPoolExecutor(args.jobs) as pool:
+        tlsfiles.configure(folder)
         tls = tlsfiles.TlsFiles(os.path.join(folder, "tls"), "p256")
         tls.make("router", "p256", HOST)
         Path(tls.bundle).write_text(tls.text(tls.cert) + tls.text(tls.key), encoding="ascii")

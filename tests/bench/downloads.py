@@ -27,7 +27,7 @@ import routers  # noqa: E402
 import table  # noqa: E402
 from origin import FILES  # noqa: E402
 from rounds import run_rounds  # noqa: E402
-from tlsfiles import TlsFiles  # noqa: E402
+from tlsfiles import TlsFiles, configure  # noqa: E402
 
 SECONDS = 0.5
 SIZE = FILES["10m"]
@@ -121,6 +121,7 @@ def main() -> None:
     print(machine.describe(), routers.versions(), sep="\n")
     for mode in args.modes:
         with tempfile.TemporaryDirectory() as folder:
+            configure(folder)
             tls = TlsFiles(f"{folder}/tls") if mode == "edge" else None
             kinds = (routers.Skein, routers.Haproxy, routers.Nginx, *(() if tls else (routers.HaproxySplice,)))
             with table.Field(f"{folder}/field", kinds, bulk=True, hosts=1, tls=tls) as field:
