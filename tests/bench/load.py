@@ -134,5 +134,6 @@ def h2load(folder, port, connections, streams, requests, path="1k", options=(), 
         times = sorted(int(line.split()[2]) for line in file)
     os.unlink(log)
     return {"requests": int(served.group(1)), "errors": requests - int(served.group(1)),
+            "bytes": int(re.search(r"^traffic: \S+ \((\d+)\)", result.stdout, re.M).group(1)),
             "rate": float(rate.group(1)), "p50": times[len(times) // 2],
             "p99": times[len(times) * 99 // 100]}

@@ -39,6 +39,7 @@ http {{
         {listen}
         {tls}
         root {root};
+        types {{ text/html html; text/css css; text/javascript js; application/json json; image/webp webp; }}
         default_type application/octet-stream;
         location = /status {{ stub_status; }}
         {directives}

@@ -1,5 +1,8 @@
 """Router configurations for the default settings, the gRPC cells and the production profile."""
 
+import re
+import subprocess
+
 import load
 from origin import tls_lines
 from routers import POOL, Haproxy, Nginx, Skein
@@ -11,6 +14,22 @@ EDGE = {"termination": "Edge"}
 # The headers that Skein adds by default, besides X-Forwarded-For. Fewer would make the origin faster for a peer.
 FORWARDED = {"X-Forwarded-Host": "{host}", "X-Forwarded-Port": "{port}", "X-Forwarded-Proto": "https",
              "Forwarded": "for={client};host={host};proto=https"}
+BROWSER = {
+    "user-agent": "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/130.0 Safari/537.36",
+    "accept": "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,image/webp,*/*;q=0.8",
+    "accept-encoding": "gzip, deflate, br, zstd", "accept-language": "en-US,en;q=0.9",
+    "referer": "https://h0.bench.test/catalog/shoes?page=2", "sec-ch-ua": '"Chromium";v="130", "Other";v="99"',
+    "sec-ch-ua-mobile": "?0", "sec-ch-ua-platform": '"Linux"', "sec-fetch-dest": "document",
+    "sec-fetch-mode": "navigate", "sec-fetch-site": "same-origin", "upgrade-insecure-requests": "1",
+}
+
+
+def browser_headers(router):
+    """A browser's headers, with a session cookie and the router's sticky cookie."""
+    head = subprocess.check_output(["curl", "-fsSkI", "--noproxy", "*", "-H", f"Host: {load.host(0)}",
+                                    f"https://127.0.0.1:{router.ports['edge']}/1k"], text=True, timeout=60)
+    cookies = [f"session={'0123456789abcdef' * 16}", *re.findall(r"set-cookie: (pod=[^;\s]+)", head)]
+    return {**BROWSER, "cookie": "; ".join(cookies)}
 
 
 def edit(router, name, replacements):

@@ -15,6 +15,7 @@ from types import SimpleNamespace
 import load
 import machine
 import profiles
+import real_site
 import report
 import table
 from origin import FILES, Origin, listens, make_files
@@ -31,14 +32,6 @@ from tlsfiles import TlsFiles
 ROUTERS = (Skein, Haproxy, Nginx)
 KEEP_ALIVE = table.Cell("plain", False, 64, 1.0)
 GRPC_ECHO = [sys.executable, "-B", str(Path(__file__).with_name("grpc_echo.py"))]
-BROWSER = {
-    "user-agent": "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/130.0 Safari/537.36",
-    "accept": "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,image/webp,*/*;q=0.8",
-    "accept-encoding": "gzip, deflate, br, zstd", "accept-language": "en-US,en;q=0.9",
-    "referer": "https://h0.bench.test/catalog/shoes?page=2", "sec-ch-ua": '"Chromium";v="130", "Other";v="99"',
-    "sec-ch-ua-mobile": "?0", "sec-ch-ua-platform": '"Linux"', "sec-fetch-dest": "document",
-    "sec-fetch-mode": "navigate", "sec-fetch-site": "same-origin", "upgrade-insecure-requests": "1",
-}
 
 
 def paced_result(client):
@@ -152,15 +145,9 @@ def grpc_streaming(out, folder, wanted):
 
 
 def production(out, folder, wanted):
-    def cookies(router):
-        head = subprocess.check_output(["curl", "-fsSkI", "--noproxy", "*", "-H", f"Host: {load.host(0)}",
-                                        f"https://127.0.0.1:{router.ports['edge']}/1k"], text=True, timeout=60)
-        return "; ".join([f"session={'0123456789abcdef' * 16}", *re.findall(r"set-cookie: (pod=[^;\s]+)", head)])
-
     kinds = (profiles.ProductionSkein, profiles.ProductionHaproxy, profiles.ProductionNginx)
     with table.Field(folder, kinds, tls=TlsFiles(f"{folder}-tls")) as field:
-        headers = {router: {**BROWSER, "cookie": cookies(router)}
-                   for router in field.routers if router.name != "baseline"}
+        headers = {router: profiles.browser_headers(router) for router in field.routers}
         rounds = run_rounds(list(headers), field.origin.pids(),
                             lambda router: h2load(folder, router, headers[router]), wanted)
         yield report.cell(out, "production", rounds, 0.7)
@@ -235,7 +222,7 @@ def sizing(out, folder, wanted):
 
 SCENARIOS = {"defaults": default_settings, "fixed-load": fixed_load, "idle-tunnels": idle_tunnels, "storm": storm,
              "grpc-unary": grpc_unary, "grpc-streaming": grpc_streaming, "production": production,
-             "forwarded": forwarded, "burst": burst, "sizing": sizing}
+             "real-site": real_site.run, "forwarded": forwarded, "burst": burst, "sizing": sizing}
 
 
 def run(out, folder, wanted, words):

@@ -139,10 +139,12 @@ class Field:
         self.origin = Origin(folder, "origin", self.root, tls=tls)
         self.routers = []
         kinds = with_other_builds(kinds)
+        if Baseline.program:  # with the same configuration as the first router, which is Skein
+            kinds.append(type("Baseline", (Baseline, kinds[0]), {}))
         plan = Plan(folder, [(load.host(i), [self.origin.address]) for i in range(hosts)],
                     [] if tls else [self.origin.address], bulk, tls, self.origin.tls_address)
         try:
-            for kind in (*kinds, Baseline) if Baseline.program else kinds:
+            for kind in kinds:
                 self.routers.append(kind(plan))
                 self.routers[-1].start()
         except BaseException:
