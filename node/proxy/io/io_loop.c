@@ -194,7 +194,7 @@ static void end_turn(struct io_loop *io)
  * Timers count in milliseconds, so none becomes due before the clock advances. */
 static bool may_take_next_batch(const struct io_loop *io, uint64_t began_ms)
 {
-    return (io->poller.rest_ns != 0 || io->poller.spins) && io->now_ms == began_ms &&
+    return io->poller.is_busy && io->now_ms == began_ms &&
            !atomic_load_explicit(&io->has_mail, memory_order_relaxed);
 }
 

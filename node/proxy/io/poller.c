@@ -64,17 +64,10 @@ void poller_deinit(struct poller *poll)
  * dense it lets some come together, as network cards do with their interrupts; and for longer while
  * all that it does is to move bulk, which is cheaper in large pieces.
  *
- * With few requests in flight nothing can accumulate, and a sleep only delays them. A worker that
- * works longer than it waits then polls for the next event, which costs little more than a wake-up.
+ * With few requests in flight nothing can accumulate, and a sleep only delays them.
  */
 void poller_rest(struct poller *poll)
 {
-    if (poll->times_batch) {
-        uint64_t now_ns = time_mono_ns();
-        poll->times_batch = false;
-        poll->worked_ns += now_ns - poll->woken_ns;
-        poll->spin_until_ns = now_ns + DENSE_NS;
-    }
     if (poll->rest_ns == 0) {
         return;
     }
@@ -98,9 +91,7 @@ void poller_choose_pace(struct poller *poll, uint64_t period_ns)
     bool is_bulk = poll->bulk != 0 && poll->bulk * 8 >= poll->seen * 7;
     bool is_dense = poll->seen * DENSE_NS > period_ns;
     poll->rest_ns = is_bulk ? BULK_REST_NS : is_dense ? rest_for(peak) : 0;
-    poll->may_spin = is_dense && poll->rest_ns == 0;
-    poll->spins = poll->may_spin && poll->worked_ns > period_ns / 2;
-    poll->worked_ns = 0;
+    poll->is_busy = is_bulk || is_dense;
     poll->seen = 0;
     poll->bulk = 0;
 }
@@ -114,7 +105,6 @@ static void note_batch(struct poller *poll, unsigned count)
         poller_choose_pace(poll, poll->woken_ns - poll->counted_ns);
         poll->counted_ns = poll->woken_ns;
     }
-    poll->times_batch = poll->may_spin;
 }
 
 void poller_moved(struct poller *poll, size_t bytes)
@@ -157,9 +147,6 @@ bool poller_dispatch(struct poller *poll)
         return dispatch_shared(poll, list);
     }
     int count = epoll_wait(poll->fd, list, POLLER_BATCH_MAX, 0);
-    while (count == 0 && poll->spins && time_mono_ns() < poll->spin_until_ns) {
-        count = epoll_wait(poll->fd, list, POLLER_BATCH_MAX, 0);
-    }
     poll->full_batches = count == POLLER_BATCH_MAX ? poll->full_batches + 1 : 0;
     if (count <= 0) {
         return false;

@@ -44,19 +44,15 @@ struct poller {
     const struct epoll_event *batch;
     struct epoll_event *next; /* of the batch, those to come */
     struct epoll_event *end;
-    uint64_t woken_ns;      /* when the last batch came */
-    uint64_t counted_ns;    /* when events were counted last, and began to be counted anew */
-    uint64_t seen;          /* events since */
-    uint64_t bulk;          /* of these, those that moved much */
-    uint64_t rest_ns;       /* at least so much from one batch to the next */
-    uint64_t spin_until_ns; /* poller_dispatch retries an empty poll until then */
-    uint64_t worked_ns;     /* since counted_ns; measured only with may_spin */
+    uint64_t woken_ns;   /* when the last batch came */
+    uint64_t counted_ns; /* when events were counted last, and began to be counted anew */
+    uint64_t seen;       /* events since */
+    uint64_t bulk;       /* of these, those that moved much */
+    uint64_t rest_ns;    /* at least so much from one batch to the next */
     struct in_flight in_flight;
     struct time_shares shares;
     uint32_t full_batches; /* in a row */
-    bool may_spin;         /* events are dense, and the worker does not rest */
-    bool times_batch;      /* the last batch is not in worked_ns yet */
-    bool spins;
+    bool is_busy;          /* the next batch is probably ready when a turn ends */
 };
 
 void poller_init(struct poller *poll);
@@ -68,11 +64,10 @@ void poller_deinit(struct poller *poll);
 /* Handles one batch of events, without blocking. Returns false if there was none. */
 bool poller_dispatch(struct poller *poll);
 
-/* Runs between batches. While events are dense, it either sleeps until the next batch is due or
- * allows the next poller_dispatch to spin. */
+/* Runs between batches. While events are dense, it may sleep until the next batch is due. */
 void poller_rest(struct poller *poll);
 
-/* Sets rest_ns and `spins` from the counts of the last period, and resets the counts. */
+/* Sets rest_ns and is_busy from the counts of the last period, and resets the counts. */
 void poller_choose_pace(struct poller *poll, uint64_t period_ns);
 
 /* For handlers: the number of events in the current batch. */

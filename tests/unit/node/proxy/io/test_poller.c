@@ -75,7 +75,6 @@ static void test_rests(void **state)
 static void one_millisecond(struct poller *poll, uint64_t events, uint32_t in_flight)
 {
     poll->seen = events;
-    poll->worked_ns = events * 6000;
     poll->in_flight.peak = MAX(poll->in_flight.peak, in_flight);
     poller_choose_pace(poll, 1000000);
 }
@@ -85,36 +84,13 @@ static void test_few_requests_end_the_rests(void **state)
     (void)state;
     struct poller poller = {0};
     one_millisecond(&poller, 100, 64);
-    assert_true(poller.rest_ns != 0 && !poller.spins);
+    assert_true(poller.rest_ns != 0 && poller.is_busy);
     one_millisecond(&poller, 100, 4);
-    assert_true(poller.rest_ns == 0 && poller.spins);
-    poller.times_batch = true;
-    poller_rest(&poller);
-    assert_true(poller.spin_until_ns != 0 && poller.spin_until_ns <= time_mono_ns() + 35000);
+    assert_true(poller.rest_ns == 0 && poller.is_busy);
     one_millisecond(&poller, 10, 4);
-    assert_true(poller.rest_ns == 0 && !poller.spins);
+    assert_true(poller.rest_ns == 0 && !poller.is_busy);
     one_millisecond(&poller, 10, 64);
-    assert_true(poller.rest_ns == 0 && !poller.spins);
-}
-
-static void test_a_worker_that_mostly_waits_does_not_poll(void **state)
-{
-    (void)state;
-    struct poller poller = {0};
-    one_millisecond(&poller, 80, 4);
-    assert_true(poller.rest_ns == 0 && !poller.spins);
-    one_millisecond(&poller, 90, 4);
-    assert_true(poller.spins);
-
-    /* A turn without a batch, as after polling in vain, is not work and does not prolong it. */
-    poller.times_batch = true;
-    poller.woken_ns = time_mono_ns() - 1000;
-    poller_rest(&poller);
-    const struct poller before = poller;
-    assert_true(before.worked_ns >= 1000);
-    poller_rest(&poller);
-    assert_int_equal(poller.worked_ns, before.worked_ns);
-    assert_int_equal(poller.spin_until_ns, before.spin_until_ns);
+    assert_true(poller.rest_ns == 0 && !poller.is_busy);
 }
 
 static void test_a_rest_needs_many_requests_in_flight(void **state)
@@ -150,7 +126,7 @@ static void test_long_polls_do_not_delay_a_busy_client(void **state)
         assert_int_equal(all->counts[0] + all->counts[1], ms < 16 ? 50 : 0);
         one_millisecond(&poller, 100, 0);
     }
-    assert_true(poller.rest_ns == 0 && poller.spins);
+    assert_true(poller.rest_ns == 0 && poller.is_busy);
     in_flight_end(all, &polls[0]);
     in_flight_begin(all, &busy);
     in_flight_respond(all, &busy, 1000);
@@ -163,11 +139,9 @@ static void test_long_polls_do_not_delay_a_busy_client(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rests),
-        cmocka_unit_test(test_a_worker_that_mostly_waits_does_not_poll),
-        cmocka_unit_test(test_a_rest_needs_many_requests_in_flight),
-        cmocka_unit_test(test_long_polls_do_not_delay_a_busy_client),
-        cmocka_unit_test(test_few_requests_end_the_rests)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_rests),
+                                       cmocka_unit_test(test_a_rest_needs_many_requests_in_flight),
+                                       cmocka_unit_test(test_long_polls_do_not_delay_a_busy_client),
+                                       cmocka_unit_test(test_few_requests_end_the_rests)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
