@@ -123,7 +123,8 @@ enum {
     GZIP_WRAPPER = 16, /* added to the window bits */
     LEVEL_GZIP = 4,
     LEVEL_BROTLI = 3,
-    LEVEL_ZSTD = 3,
+    LEVEL_ZSTD = 2,
+    ZSTD_MATCH_MIN = 5, /* text shrinks more than with the level's own 6, at the same speed */
 };
 
 struct encoder {
@@ -225,7 +226,7 @@ static bool zstd_open(struct encoder *encoder, int window_bits)
     return encoder->zstd != NULL && zstd_set(encoder, ZSTD_c_compressionLevel, LEVEL_ZSTD) &&
            zstd_set(encoder, ZSTD_c_windowLog, window_bits) &&
            zstd_set(encoder, ZSTD_c_hashLog, window_bits - 2) &&
-           zstd_set(encoder, ZSTD_c_chainLog, window_bits - 2);
+           zstd_set(encoder, ZSTD_c_minMatch, ZSTD_MATCH_MIN);
 }
 
 static bool zstd_write(struct encoder *encoder, const uint8_t *bytes, size_t len,
