@@ -26,7 +26,8 @@ enum {
     OUT_BYTES = 1 << 17, /* a line at its longest: six times a record, and what is before it */
     OUT_FULL_BYTES = 1 << 15,
     CHECK_FILE_MS = 1000,
-    GATHER_US = 2000,
+    GATHER_MS = 20, /* between two writes, unless a worker logs GATHER_BYTES sooner */
+    GATHER_BYTES = RECORD_RING_BYTES / 16,
     RECEIVER_WAIT_MS = 200,
     REPORT_EVERY_MS = 10000,
     LAST_WORDS_MS = 2000, /* at the end, for a reader that does not read */
@@ -35,7 +36,8 @@ enum {
 struct ring {
     _Alignas(CACHE_LINE) struct access_ring wants;
     struct access_log *log;
-    bool fresh; /* the producer put something since the last wake */
+    bool fresh;      /* the producer put something since the last wake */
+    size_t gathered; /* the producer's: bytes since it last reached GATHER_BYTES */
     struct record_ring records;
 };
 
@@ -47,7 +49,8 @@ struct access_log {
     char *node;
     int fd;
     int wake_fd;
-    bool patient; /* a pipe, socket or terminal: its reader may keep us waiting */
+    bool patient;   /* a pipe, socket or terminal: its reader may keep us waiting */
+    bool was_woken; /* while the writer waited for that reader */
     _Atomic bool combined;
     _Atomic bool sleeping;
     _Atomic bool stopping;
@@ -90,6 +93,11 @@ void access_log_put(struct worker *worker, uint64_t tenant, struct access_record
     }
     record_ring_commit(&ring->records, size);
     ring->fresh = true;
+    ring->gathered += size;
+    if (ring->gathered >= GATHER_BYTES) {
+        ring->gathered = 0;
+        (void)eventfd_write(ring->log->wake_fd, 1); /* its 64-bit count cannot fill up */
+    }
 }
 
 void access_log_wake(struct access_ring *wants)
@@ -163,6 +171,7 @@ static bool wait_writable(struct access_log *log)
         }
         eventfd_t count;
         (void)eventfd_read(log->wake_fd, &count); /* the rings are looked at anyway */
+        log->was_woken = true;
     }
 }
 
@@ -324,26 +333,34 @@ static bool take_all(struct access_log *log)
     return any;
 }
 
+static void wait_for_wake(const struct access_log *log, int timeout_ms)
+{
+    struct pollfd poll_fd = {.fd = log->wake_fd, .events = POLLIN};
+    if (poll(&poll_fd, 1, timeout_ms) > 0) {
+        eventfd_t count;
+        (void)eventfd_read(log->wake_fd, &count); /* the rings are read in any case */
+    }
+}
+
 static void *writer_main(void *arg)
 {
     struct access_log *log = arg;
     for (;;) {
+        bool stopping = atomic_load_explicit(&log->stopping, memory_order_acquire);
         if (take_all(log)) {
             /* Let some gather: fewer, larger writes while there is traffic. */
-            (void)usleep(GATHER_US);
+            wait_for_wake(log, log->was_woken || stopping ? 0 : GATHER_MS);
+            log->was_woken = false;
             continue;
         }
-        if (atomic_load_explicit(&log->stopping, memory_order_acquire)) {
+        if (stopping) {
             return NULL;
         }
         atomic_store_explicit(&log->sleeping, true, memory_order_seq_cst);
-        if (!take_all(log)) {
-            struct pollfd poll_fd = {.fd = log->wake_fd, .events = POLLIN};
-            (void)poll(&poll_fd, 1, time_to_check_ms(log)); /* the rings are read in any case */
+        if (!take_all(log) && !atomic_load_explicit(&log->stopping, memory_order_acquire)) {
+            wait_for_wake(log, time_to_check_ms(log));
         }
         atomic_store_explicit(&log->sleeping, false, memory_order_seq_cst);
-        eventfd_t count;
-        (void)eventfd_read(log->wake_fd, &count); /* non-blocking; may have nothing */
     }
 }
 
