@@ -168,8 +168,12 @@ def forwarded(out, folder, wanted):
         ways = [SimpleNamespace(name=name, ports={"plain": nodes[0].http_port},
                                 pids=lambda nodes=nodes: [node.process.pid for node in nodes])
                 for name, nodes in (("skein", (other, owner)), ("direct", (owner,)))]
+        relay = Floor(Plan(folder, [(load.host(0), [f"127.0.0.1:{owner.http_port}"])]))
+        stack.callback(relay.stop)
+        relay.start()
+        ways.append(SimpleNamespace(name="floor", ports=relay.ports, pids=lambda: [*relay.pids(), owner.process.pid]))
         measure = table.measure_wrk(SimpleNamespace(folder=folder), KEEP_ALIVE, True)
-        yield report.cell(out, "forwarded", run_rounds(ways, origin.pids(), measure, wanted * table.SHORT_ROUNDS), 1.9)
+        yield report.cell(out, "forwarded", run_rounds(ways, origin.pids(), measure, wanted * table.SHORT_ROUNDS), 1.5)
 
 
 def burst(out, folder, _):

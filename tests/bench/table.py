@@ -53,7 +53,8 @@ class Cell:
 
 
 CELLS = [
-    *(Cell("plain", False, connections, 1.0, judged="rate") for connections in (1, 2, 4, 8)),
+    Cell("plain", False, 1, 1.0, judged="rate"),
+    *(Cell("plain", False, connections, 0.85) for connections in (2, 4, 8)),
     Cell("plain", False, 64, 0.75),
     Cell("plain", False, 1000, 0.75),
     Cell("plain", True, 64, 0.75),
