@@ -268,6 +268,7 @@ bool handshake_thread_take(struct io_loop *io, struct sock *sock)
     DL_APPEND(thread->backlog[job->forwarded], job);
     thread->pending[job->forwarded]++;
     schedule(io, now_ns);
+    io_loop_tick_soon(io); /* a starved thread causes no event */
     return true;
 }
 
