@@ -402,6 +402,7 @@ static void on_flush(struct task *task)
         nghttp2_session_want_write(h2->session) == 0) {
         if (h2->flooded) { /* only now: clients may not retry streams that an error refuses */
             abort_flood(h2);
+            h2->batch.end = UINT64_MAX; /* no later batch could carry the GOAWAY */
             pump(client);
         }
         end_session(client);
