@@ -4,6 +4,7 @@
  */
 #include "proto/compat/features.h"
 
+#include "node/base/check.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
@@ -53,7 +54,6 @@ static const struct feature {
     const char
         *with; /* the path of a message or a true boolean that must be set as well, or NULL */
 } features[] = {
-#include "node/base/check.h"
 #include "proto/fields.inc"
     {"0.2.0", "Backend", "healthCheck.host", "*_*"},
     {"0.2.0", "Backend", "tls.clientCertificate", LONG_LABEL},

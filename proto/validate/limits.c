@@ -6,6 +6,7 @@
 #include "node/base/regex.h"
 #include "proto/codec/json.h"
 #include "proto/codec/scalar.h"
+#include "proto/compact.h"
 #include "proto/fault.h"
 #include "proto/fields.h"
 #include "proto/validate/acme_dns.h"
@@ -20,7 +21,6 @@
 
 #define CONSTANT(name, value)                                                                      \
     _Static_assert((name) == (value), #name " differs from its limit in objects.proto");
-#include "proto/compact.h"
 #include "proto/fields.inc"
 
 static void check_number(struct faults *faults, const struct field_info *info, uint64_t value)
