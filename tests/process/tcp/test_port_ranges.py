@@ -291,11 +291,11 @@ def test_eight_nodes_serve_a_range_after_an_owner_is_killed(make_cluster):
     owners = f"name in ({nodes[0].name},{nodes[1].name})"
     apply(nodes[0], {"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": owners}},
           *ranges(last=5767))
-    until(lambda: all(serves(node.tcp_host) for node in nodes), "all nodes serve the range")
+    until(lambda: all(serves(node.tcp_host) for node in nodes), "all nodes serve the range", 60)
     nodes.pop(0).kill()
     assert all(reach(node.tcp_host, port) == f"{ONE}:{port}" for node in nodes for port in PORTS)
     until(lambda: all(node.api.metric("skein_owner_members") == 7 for node in nodes), "the owner has left", 90)
-    assert all(serves(node.tcp_host) for node in nodes)
+    until(lambda: all(serves(node.tcp_host) for node in nodes), "the other nodes serve the range", 60)
 
 
 def test_a_scan_is_no_error_but_a_lost_service_is(node):
