@@ -361,7 +361,7 @@ def main() -> None:
     print(machine.describe(), routers.versions(), sep="\n")
     print("Caddy", output(CADDY, "version").strip() if "caddy" in ROUTERS else "is not installed", flush=True)
     with tempfile.TemporaryDirectory() as folder, concurrent.futures.ProcessPoolExecutor(args.jobs) as pool:
-        tlsfiles.configure(folder)
+        tlsfiles.configure(folder, "X25519:P-256")  # grpcio offers only the second
         tls = tlsfiles.TlsFiles(os.path.join(folder, "tls"), "p256")
         tls.make("router", "p256", HOST)
         Path(tls.bundle).write_text(tls.text(tls.cert) + tls.text(tls.key), encoding="ascii")

@@ -27,12 +27,12 @@ distinguished_name = name
 """
 
 
-def configure(folder):
+def configure(folder, groups=GROUP):
     """OpenSSL in all that is started from here on, whatever this machine's configuration says: a
     client that begins with another group than the server's costs every handshake a second round."""
     path = os.path.join(folder, "openssl.cnf")
     with open(path, "w", encoding="ascii") as file:
-        file.write(_CONFIG)
+        file.write(_CONFIG.replace(GROUP, groups))
     os.environ["OPENSSL_CONF"] = path
 
 
