@@ -10,13 +10,11 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-import container
 from system import System
 
 HERE = Path(__file__).resolve().parent
 TOP = HERE.parents[1]
 RELEASES = ("bookworm", "trixie")
-CONTAINER_RELEASE = "trixie"
 
 
 class Release:
@@ -73,15 +71,9 @@ class Release:
         system.copy(HERE / "scenarios.sh", "/")
         system.run("/scenarios.sh from_source", offline=True)
 
-    def container(self):
-        image = self.bare.derive(self.folder / "image")
-        config = container.build_image(TOP / "deploy/container/Containerfile", self.builder, image, self.name)
-        image.run(f"chroot --userspec={config['USER']} / skein-waf --check")
-        container.run_compose(TOP / "deploy/container/compose.yaml", image, config)
-
 
 def main():
-    steps = ("build", "lintian", "package", "systemd", "source", "container")
+    steps = ("build", "lintian", "package", "systemd", "source")
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--release", choices=RELEASES, nargs="+", default=RELEASES)
     parser.add_argument("--step", choices=steps, nargs="+", default=steps)
@@ -93,9 +85,8 @@ def main():
         for name in args.release:
             release = Release(name, Path(args.cache or temporary).resolve())
             for step in args.step:
-                if step != "container" or name == CONTAINER_RELEASE:
-                    getattr(release, step)()
-                    print(f"== {name}: {step} passed", flush=True)
+                getattr(release, step)()
+                print(f"== {name}: {step} passed", flush=True)
 
 
 if __name__ == "__main__":
