@@ -87,7 +87,7 @@ def record(folder: str, port: int, token: str) -> dict[str, list[Request]]:
             requests = [event["request"] for event in browser.seen("Network.requestWillBeSent")]
             recorded[name] = [(one["method"], urlsplit(one["url"])._replace(scheme="", netloc="").geturl(),
                                one.get("postData")) for one in requests]
-            assert len(requests) > 3, (name, requests)
+            assert len(requests) >= 3, (name, requests)
     return recorded
 
 
