@@ -298,7 +298,7 @@ MESSAGE(request_match,
     FIELD(exact_methods, IMPORT, "0.2", "Compares `methods` with case, as a list of allowed methods should. Default: false.")
     FIELD(clients, ADVANCED, "0.3", "CIDRs, one of which must contain the client's address. Default: any client. Up to 4,096 entries.", .count_max = 4096)
     FIELD(paths, IMPORT, "0.3", "Further expressions that the path must match, in order. One with `replace` changes the path that the later ones see. The last one supplies the groups for `rewrite` and `redirect`. Up to 16 entries.", .count_max = 16)
-    FIELD(values, IMPORT, "0.3", "Conditions on a text with request variables, such as `%{request.target}`, given as `name`. Up to 16 entries.", .count_max = 16)
+    FIELD(values, ADVANCED, "0.3", "Conditions on a text with request variables, such as `%{request.target}`, given as `name`. Up to 16 entries.", .count_max = 16)
 )
 MESSAGE(fixed_response,
     FIELD(status, ADVANCED, "0.2", "The status of the response. Default: 200. Range: 200 to 599.", .range_max = 599, .range_min = 200)
@@ -709,7 +709,7 @@ MESSAGE(health_check,
     FIELD(body_pattern, ADVANCED, "0.3", "A regular expression that must be found in the first 64 kB of the response. Default: none.")
     FIELD(close_on_down, ADVANCED, "0.3", "Aborts the open connections and requests of an endpoint when it goes down. Default: false.")
     FIELD(start_down, ADVANCED, "0.3", "An endpoint without a verdict counts as down until a probe has passed. Default: false.")
-    FIELD(steps, ADVANCED, "0.3", "Steps of a conversation that a `Tcp` check must complete. Default: none. Up to 16 entries.", .count_max = 16)
+    FIELD(steps, ADVANCED, "0.3", "What a `Tcp` check sends and expects. Default: none. Up to 16 entries.", .count_max = 16)
 )
 MESSAGE(check_step,
     FIELD(send, ADVANCED, "0.3", "Up to 1,024 bytes of text to send. Default: none.")
@@ -1028,7 +1028,7 @@ MESSAGE(acme_dns,
     FIELD(propagation_timeout, ADVANCED, "0.3", "How long to wait for those servers. Default: 2m. Range: 1s to 1h.", .range_max = 3600000, .range_min = 1000)
     FIELD(propagation_delay, ADVANCED, "0.3", "A further wait after they show the record. Default: none. Range: 0s to 1h.", .range_max = 3600000)
     FIELD(cname_domains, ADVANCED, "0.3", "Domains into which a CNAME at `_acme-challenge` may lead. Default: none. Up to 64 entries.", .count_max = 64)
-    FIELD(command, ADVANCED, "0.4", "Has the program in the node setting `acme.dnsCommand` write the records. Use it instead of `rfc2136`. Default: false.")
+    FIELD(command, ADVANCED, "0.4", "Has the program in `acme.dnsCommand` of the configuration file write the records. Use it instead of `rfc2136`. Default: false.")
 )
 MESSAGE(acme_rfc2136,
     FIELD(server, ADVANCED, "0.3", "The primary DNS server, as `host` or `host:port`. Required.")
@@ -1104,12 +1104,12 @@ MESSAGE(virtual_address_spec,
     FIELD(node_selector, ADVANCED, "0.1", "A label selector for the nodes that may hold it. Default: all.")
     FIELD(prefer, ADVANCED, "0.1", "A label selector for the nodes that take it first.")
     FIELD(quorum, ADVANCED, "0.1", "Whether a takeover needs a majority of members. Default: `None` with two members, otherwise `Majority`.")
-    FIELD(mode, ADVANCED, "0.3", "Whether one node or every ready node holds the address. Default: Failover.")
-    FIELD(detection_time, ADVANCED, "0.3", "How long the owner may be silent before a standby has taken over. Not for `mode: Anycast`. Default: about 400ms. Range: 100ms to 30s.", .range_max = 30000, .range_min = 100)
+    FIELD(mode, ADVANCED, "0.3", "One node holds the address, every ready node does, or one holds it and shares its connections with the others. Default: `Failover`.")
+    FIELD(detection_time, ADVANCED, "0.3", "How long the holder may be silent before a standby has taken over. Not for `mode: Anycast`. Default: about 400ms. Range: 100ms to 30s.", .range_max = 30000, .range_min = 100)
 )
 MESSAGE(virtual_address_node,
     FIELD(node, ADVANCED, "0.1", "The name of the node.")
-    FIELD(state, ADVANCED, "0.1", "`Owner`, `Standby`, `Holder` (of an anycast address), `Able`, `Unable` or `Down`.")
+    FIELD(state, ADVANCED, "0.1", "`Owner` (the holder), `Standby`, `Holder` (of an anycast address), `Able`, `Unable` or `Down`.")
     FIELD(interface, ADVANCED, "0.1", "The interface that the node would use.")
     FIELD(problem, ADVANCED, "0.1", "What is wrong, and what to do.")
     FIELD(command, ADVANCED, "0.3", "The result of the node's last command for this address.")
@@ -1117,7 +1117,7 @@ MESSAGE(virtual_address_node,
 )
 MESSAGE(virtual_address_status,
     FIELD(owner, ADVANCED, "0.1", "The node that holds the address.")
-    FIELD(term, ADVANCED, "0.1", "A counter that grows with each new owner.")
+    FIELD(term, ADVANCED, "0.1", "A counter that grows with each new holder.")
     FIELD(since, ADVANCED, "0.1", "When the present state began.")
     FIELD(standbys, ADVANCED, "0.1", "The nodes that would take over, in order.")
     FIELD(problem, ADVANCED, "0.1", "What is wrong, and what to do.")

@@ -337,31 +337,50 @@ def dashboard_table(schema: Schema) -> Iterator[str]:
 
 OBJECTS_PAGE = """An object has a `kind`, [`metadata`](#metadata), a `spec` and a `status` that the server computes.
 [Manifests](manifests.md) describes the file formats and units. Start with the [core fields](core-fields.md).
-This page has all fields by topic, and each table lists the [fields for imports](import-fields.md) last."""
+This page has all fields by topic, and each table lists the core fields first.
+*New* marks the fields that this release adds; see [Versions](versions.md) if some nodes are older."""
 CORE_PAGE = """Most sites need only these fields. A [Route](#routespec) sends the requests for a host to a
 [Backend](#backendspec), and a [Certificate](#certificatespec) lets it serve HTTPS.
 The [object reference](objects.md) has all other fields."""
-IMPORT_PAGE = """[`skeinctl import`](../guides/migration.md) writes these fields to reproduce another router's behavior.
-It writes the `:nginx` forms of [variables](routing.md#variables) for the same reason.
-A configuration that you write by hand rarely needs them."""
+CONVENTIONS = """Unless its description says otherwise, a boolean that you leave out is false, and a string,
+list or map is empty. A duration without a stated range takes 1ms to 24d20h31m23s647ms."""
+IMPLIED = r" (Default: false|Range: 1ms to 24d20h31m23s647ms)\."
 
 
 def link(name: str, page: str = "") -> str:
     return f"[{name}]({page}#{name.lower()})"
 
 
+def row(schema: Schema, field: Field, on_page: set[str]) -> str:
+    shown = SCALARS.get(field.type) or ", ".join(f"`{value}`" for value in schema.values(field))
+    shown = shown or link(field.type, "" if field.type in on_page else "objects.md")
+    if field.repeated and field.type != "Pair":
+        shown = f"list of {shown}"
+    text = re.sub(r"(`[^`]*`)|\*", lambda match: match[1] or r"\*", field.text).replace("|", r"\|")
+    if field.repeated or field.type == "string":
+        text = text.replace(" Default: none.", "")
+    text = re.sub(IMPLIED, "", text) + " Mainly for imports." * (field.tier == "import")
+    return f"| `{field.name}` | {shown} | {text}{' *New.*' * (field.since == schema.version)} |"
+
+
 def table(schema: Schema, fields: list[Field], on_page: set[str]) -> Iterator[str]:
-    has_topics = len({field.keys["topic"] for field in fields}) > 1
-    yield "\n| Field | Type | Description | Since |" + " Topic |" * has_topics
-    yield "| --- | --- | --- | --- |" + " --- |" * has_topics
-    for field in fields:
-        shown = SCALARS.get(field.type) or ", ".join(f"`{value}`" for value in schema.values(field))
-        shown = shown or link(field.type, "" if field.type in on_page else "objects.md")
-        if field.repeated and field.type != "Pair":
-            shown = f"list of {shown}"
-        text = re.sub(r"(`[^`]*`)|\*", lambda match: match[1] or r"\*", field.text).replace("|", r"\|")
-        topic = f" {TOPICS[field.keys['topic']]} |" * has_topics
-        yield f"| `{field.name}` | {shown} | {text} | {field.keys['since']} |{topic}"
+    if fields:
+        yield "\n| Field | Type | Description |\n| --- | --- | --- |"
+        yield from (row(schema, field, on_page) for field in fields)
+
+
+def message_section(schema: Schema, message: Message, earlier: dict[str, set[str]]) -> Iterator[str]:
+    """`earlier` has the rows of the sections so far. A message that mostly repeats one refers to it."""
+    on_page = set(schema.messages)
+    rows = {row(schema, field, on_page): field for field in by_topic(message)}
+    model = max(earlier, key=lambda name: len(earlier[name] & set(rows)), default="")
+    same = [text for text in rows if text in earlier.get(model, ())]
+    yield f"\n### {message.name}"
+    if len(same) >= max(3, len(rows) / 2):
+        *names, last = (f"`{rows.pop(text).name}`" for text in same)
+        yield f"\nIt has {', '.join(names)} and {last} as in {link(model)}{', and also:' if rows else '.'}"
+    earlier[message.name] = set(rows)
+    yield from table(schema, list(rows.values()), on_page)
 
 
 def documented(schema: Schema) -> list[Message]:
@@ -372,21 +391,22 @@ def documented(schema: Schema) -> list[Message]:
 
 
 def objects_page(schema: Schema) -> Iterator[str]:
-    yield f"# Object reference\n\n<!-- {NOTICE} -->\n\n{OBJECTS_PAGE}\n\n| Kind | Spec | Status |\n| --- | --- | --- |"
+    yield f"# Object reference\n\n<!-- {NOTICE} -->\n\n{OBJECTS_PAGE}\n\n{CONVENTIONS}"
+    yield "\n| Kind | Spec | Status |\n| --- | --- | --- |"
     for kind in sorted(schema.kinds, key=lambda kind: kind.name):
         yield f"| {kind.name} | {link(kind.fields[1].type)} | {link(kind.fields[2].type)} |"
+    earlier: dict[str, set[str]] = {}
     for topic in list(TOPICS)[1:-1]:
         yield f"\n## {TOPICS[topic]}"
         for message in documented(schema):
             if message.keys["topic"] == topic:
-                yield f"\n### {message.name}"
-                yield from table(schema, by_topic(message), set(schema.messages))
+                yield from message_section(schema, message, earlier)
 
 
-def tier_page(schema: Schema, tier: str, title: str, introduction: str) -> Iterator[str]:
-    yield f"# {title}\n\n<!-- {NOTICE} -->\n\n{introduction}"
+def core_page(schema: Schema) -> Iterator[str]:
+    yield f"# Core fields\n\n<!-- {NOTICE} -->\n\n{CORE_PAGE}\n\n{CONVENTIONS}"
     tables = {message.name: fields for message in documented(schema)
-              if (fields := [field for field in message.fields if field.tier == tier])}
+              if (fields := [field for field in message.fields if field.tier == "core"])}
     for name, fields in tables.items():
         yield f"\n## {name}"
         yield from table(schema, fields, set(tables))
@@ -608,8 +628,7 @@ def outputs(sources: dict[str, str]) -> dict[str, str]:
     files = {"proto/fields.inc": c_tables(schema),
              "admin/server/web/fields.js": dashboard_table(schema),
              "docs/reference/objects.md": objects_page(schema),
-             "docs/reference/core-fields.md": tier_page(schema, "core", "Core fields", CORE_PAGE),
-             "docs/reference/import-fields.md": tier_page(schema, "import", "Fields for imports", IMPORT_PAGE),
+             "docs/reference/core-fields.md": core_page(schema),
              **Definitions(schema).files()}
     return {path: "\n".join(lines) + "\n" for path, lines in files.items()}
 

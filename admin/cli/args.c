@@ -23,7 +23,7 @@ static const struct option_row {
     const char *help;
 } option_rows[] = {
     {OPTION_NAMESPACE, 'n', "--namespace", "NAMESPACE", AT(namespace_),
-     "Use this namespace. Default: that of the context, then \"default\" if a command needs one."},
+     "Use this namespace. Default: that of the context, then \"default\" if one is needed."},
     {OPTION_ALL_NAMESPACES, 'A', "--all-namespaces", NULL, 0, "Include all namespaces."},
     {OPTION_SELECTOR, 'l', "--selector", "LABELS", AT(selector),
      "Select objects by label, as in `tier=gold,zone`."},
@@ -43,14 +43,13 @@ static const struct option_row {
     {OPTION_ZONE, 0, "--zone", "ZONE", AT(zone),
      "Zone of the added endpoints, for the Backend's preferZone."},
     {OPTION_REASON, 0, "--reason", "TEXT", AT(reason),
-     "Why the endpoints are drained, or the addresses are banned."},
+     "The reason, which is stored with the change."},
     {OPTION_FOR, 0, "--for", "DURATION", AT(duration),
      "How long the ban lasts: `1s` to `30d`, longer with `--source`, or `forever` (also `-1s`)."},
     {OPTION_SOURCE, 0, "--source", "NAME", AT(source),
      "Whose bans these are, such as a jail's. Bans of different sources are independent."},
     {OPTION_TIMEOUT, 0, "--timeout", "SPAN", AT(timeout),
-     "How long `drain --wait` waits for connections to end, and `expose --acme` for the "
-     "certificate. Default: `5m`. For `--start`, how long the node may take. Default: `1m`."},
+     "With `--start`, how long the node may take to become ready. Default: `1m`."},
     {OPTION_PRUNE, 0, "--prune", NULL, 0,
      "Delete the objects that match `-l` and are not in the manifests. `-n` limits this to one "
      "namespace."},
@@ -62,8 +61,7 @@ static const struct option_row {
     {OPTION_WITHOUT_SECRETS, 0, "--without-secrets", NULL, 0,
      "Do not read the secrets that `fromEnv` and `fromFile` name, and compare none."},
     {OPTION_STRICT, 0, "--strict", NULL, 0,
-     "Fail if the change would stop traffic or remove protection. With import: report every "
-     "difference that a client can see as an error."},
+     "Fail if the change would stop traffic or remove protection."},
     {OPTION_ACCEPT, 0, "--accept", "WARNING", 0,
      "With `--strict`, only print the warnings of this kind, such as `block-list`. Repeat the "
      "option or use commas for several kinds."},
@@ -91,27 +89,23 @@ static const struct option_row {
     {OPTION_WAIT, 0, "--wait", NULL, 0, "Same as `--ack all`."},
     {OPTION_OUT, 0, "--out", "FILE", AT(out), "Write to this file instead of standard output."},
     {OPTION_SINCE, 0, "--since", "TOKEN", AT(since),
-     "For `audit`, a duration such as `1h` or a time. Otherwise, the position at which earlier "
-     "output ended."},
-    {OPTION_OUTPUT, 'o', "--output", "FORM", 0,
-     "Output format: `table`, `wide` (more for `cluster` and routes), `json`, `yaml`, or `name` "
-     "for `get`."},
+     "Continue from the position at which earlier output ended."},
+    {OPTION_OUTPUT, 'o', "--output", "FORM", 0, "Output format: `table`, `json` or `yaml`."},
     {OPTION_ROLE, 0, "--role", "ROLE", AT(role),
      "Role of the token: `viewer`, `editor` or `admin`."},
     {OPTION_EXPIRES, 0, "--expires", "WHEN", AT(expires),
      "A duration such as `30d`, or a time such as `2026-01-31T10:00:00Z`."},
     {OPTION_DESCRIPTION, 0, "--description", "TEXT", AT(description), "Purpose of the token."},
-    {OPTION_LIMIT, 0, "--limit", "COUNT", AT(limit),
-     "Show at most this many entries. Default for `audit` and `conflicts`: 50."},
+    {OPTION_LIMIT, 0, "--limit", "COUNT", AT(limit), "Show at most this many entries."},
     {OPTION_PREFIX, 0, "--prefix", "URL", 0, "Purge every URL that starts like this. Repeatable."},
     {OPTION_TAG, 0, "--tag", "TAG", 0, "Purge the responses that have this tag. Repeatable."},
-    {OPTION_ALL, 0, "--all", NULL, 0, "Purge all responses, or remove all bans of `--source`."},
+    {OPTION_ALL, 0, "--all", NULL, 0, "Purge all responses."},
     {OPTION_HOST, 0, "--host", "HOST", AT(host), "Limit `--tag` or `--all` to this host."},
     {OPTION_SOFT, 0, "--soft", NULL, 0, "Make the responses stale instead of removing them."},
     {OPTION_REVOKE, 0, "--revoke", NULL, 0, "Also invalidate all existing tickets on every node."},
     {OPTION_KEEP, 0, "--keep", "SPAN", AT(keep),
      "How long nodes still accept the old key. Default: `24h`."},
-    {OPTION_FORCE, 0, "--force", NULL, 0, "Override the safety check of this command."},
+    {OPTION_FORCE, 0, "--force", NULL, 0, "Let an incomplete import replace working objects."},
     {OPTION_USER, 0, "--user", "NAME", AT(user),
      "Show only this token name, certificate subject or local user (`uid 1000`)."},
     {OPTION_NODE, 0, "--node", "NODE", AT(node),
@@ -134,9 +128,7 @@ static const struct option_row {
      "Keep the restored node from talking to any cluster, also after restarts."},
     {OPTION_BACKUP, 0, "--backup", "FILE", AT(backup),
      "Read this backup file instead of a running node."},
-    {OPTION_NAME, 0, "--name", "NAME", AT(name),
-     "Name of the new objects, node or import. For the first two, the default is derived from HOST "
-     "or is this machine's name."},
+    {OPTION_NAME, 0, "--name", "NAME", AT(name), "Name of the node. Default: this machine's name."},
     {OPTION_PATH, 0, "--path", "PREFIX", AT(path), "Route only requests below this path."},
     {OPTION_DOMAIN, 0, "--domain", "DOMAIN", AT(domain),
      "Serve an OpenShift Route that has no host as `NAME-NAMESPACE.DOMAIN`."},
@@ -158,8 +150,7 @@ static const struct option_row {
     {OPTION_TLS, 0, "--tls", NULL, 0, "Terminate TLS, and redirect plain HTTP to HTTPS."},
     {OPTION_ACME, 0, "--acme", NULL, 0,
      "Like `--tls`, with a certificate from the CA in Settings, or else from Let's Encrypt. This "
-     "accepts the CA's terms of service. With import: let the CA in Settings renew the hosts' "
-     "certificates."},
+     "accepts the CA's terms of service."},
     {OPTION_ACME_CA, 0, "--acme-ca", "CA", AT(acme_ca),
      "Like `--acme`, with this CA for the whole cluster: the URL of its directory, `letsencrypt`, "
      "`letsencrypt-staging`, `zerossl`, `google`, `google-staging`, `sslcom` or `actalis`."},
@@ -202,7 +193,7 @@ static const struct option_row {
     {OPTION_KEY_FILE, 0, "--key-file", "FILE", AT(key_file),
      "An existing cluster key file, or `-` for standard input."},
     {OPTION_CONFIG_DIR, 0, "--config-dir", "DIR", AT(config_dir),
-     "Folder for the two files. Default: `/etc/skein`."},
+     "Folder of `skein.yaml` and `cluster.key`. Default: `/etc/skein`."},
     {OPTION_CLIENT_CERT, 0, "--client-cert", "FILE", AT(client_cert),
      "Client certificate for mTLS to the admin API."},
     {OPTION_CLIENT_KEY, 0, "--client-key", "FILE", AT(client_key),
@@ -220,8 +211,7 @@ static const struct option_row {
      "CA certificates (PEM) that verify the server. Default: `SKEIN_CA`, then the system's."},
     {OPTION_INSECURE, 0, "--insecure", NULL, 0, "Do not verify the server's certificate."},
     {OPTION_CERT, 0, "--cert", "FILE", AT(cert),
-     "Client certificate (PEM) for mTLS to the admin API. For `create certificate`, the chain to "
-     "store."},
+     "Client certificate (PEM) for mTLS to the admin API."},
     {OPTION_KEY, 0, "--key", "FILE", AT(key), "Private key (PEM) for `--cert`."},
     {OPTION_SERVER, 's', "--server", "URL", AT(server),
      "The node: `unix:///path`, `https://host:port` or `http://host:port`. Default: "

@@ -42,16 +42,15 @@ const struct command commands[] = {
      "ADDRESS is `HOST:PORT`, `http://HOST[:PORT]` or `https://HOST[:PORT]`. A scheme turns TLS "
      "to the endpoints off or on. `h2c://` and `h2://` (with TLS) also select HTTP/2, as gRPC "
      "needs. "
-     "Creates a Route and a Backend, both named after the host. `--force` updates existing ones, "
-     "and keeps their other fields. Without ADDRESS, it adds TLS or a password to the host's "
+     "Creates a Route and a Backend, both named after the host. Without ADDRESS, it adds TLS or a "
+     "password to the host's "
      "existing Route, and `--site` converts the host. On a site, TLS and the password of the path "
      "`/` belong to its Policy. Example: `skeinctl expose app.example.com 10.0.0.5:3000 --site "
      "--acme`"},
     {"create", HELP_SECURITY, "certificate NAME --cert FILE --key FILE",
      "Create a Certificate from PEM files.",
      OPTIONS_CREATE | OPTION_CERT | OPTION_KEY | OPTION_CLIENT_CERT | OPTION_CLIENT_KEY, 2, 2,
-     cmd_create,
-     "Each file may hold up to 1 MiB. Add `--force` to replace a certificate with its renewal."},
+     cmd_create, "Each file may hold up to 1 MiB."},
     {"get", HELP_CORE, "KIND[,KIND...] [NAME...]", "List objects, or show the named ones.",
      OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_SELECTOR | OPTION_TROUBLED,
      0, ARGS_WORDS_MAX, cmd_get,
@@ -61,8 +60,7 @@ const struct command commands[] = {
      OPTION_NAMESPACE, 2, ARGS_WORDS_MAX, cmd_describe, NULL},
     {"apply", HELP_CORE, "-f FILE", "Create or update the objects of a manifest.",
      OPTIONS_FILES | OPTIONS_PRUNE | OPTION_FORCE | OPTIONS_WRITE | OPTIONS_GUARD, 0, 0, cmd_apply,
-     "The write is atomic, unless the manifest is sent in parts. An incomplete import replaces "
-     "working objects only with `--force`."},
+     "The write is atomic, unless the manifest is sent in parts."},
     {"delete", HELP_CORE, "KIND NAME... | -f FILE",
      "Delete objects by name, or all objects of a manifest.",
      OPTIONS_FILES | OPTION_NAMESPACE | OPTIONS_WRITE | OPTIONS_GUARD, 0, ARGS_WORDS_MAX,
@@ -86,9 +84,7 @@ const struct command commands[] = {
      "Add, remove, drain or undrain endpoints of a Backend.",
      OPTION_NAMESPACE | OPTIONS_WRITE | OPTIONS_GUARD | OPTION_WEIGHT | OPTION_ZONE |
          OPTION_REASON | OPTION_FORCE | OPTION_TIMEOUT,
-     2, ARGS_WORDS_MAX, cmd_endpoint,
-     "`drain --wait` returns when no node has a request or connection in progress to them. "
-     "`--force` drains even the last usable endpoint."},
+     2, ARGS_WORDS_MAX, cmd_endpoint, NULL},
     {"validate", HELP_CHANGES, "-f FILE", "Check manifests without a node.",
      OPTION_FILE | OPTION_RECURSIVE | OPTION_WITHOUT_SECRETS, 0, 0, cmd_validate,
      "Prints every error with its file and line. The exit status is 1 if there are errors, and 2 "
@@ -110,9 +106,7 @@ const struct command commands[] = {
      OPTION_PREFIX | OPTION_TAG | OPTION_ALL | OPTION_HOST | OPTION_SOFT | OPTION_NAMESPACE |
          OPTION_ALL_NAMESPACES | OPTIONS_ACK | OPTION_OUTPUT,
      0, ARGS_WORDS_MAX, cmd_purge,
-     "The default of `-n` differs from other commands: it is the namespace of the token, or else "
-     "all namespaces. Only a command with `--tag` or `--all` and without `--host` uses the "
-     "namespace of the context. With `--ack all`, no running node serves the old responses "
+     "With `--ack all`, no running node serves the old responses "
      "afterwards."},
     {"ban", HELP_TRAFFIC, "ADDRESS... --for DURATION",
      "Refuse addresses or CIDRs on every route and port.",
@@ -136,8 +130,7 @@ const struct command commands[] = {
      OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_OUT | OPTION_BACKUP | OPTION_KEY_FILE | OPTION_FORCE,
      0, 0, cmd_export,
      "With `--backup` it needs no node. Certificates in a backup are sealed with the cluster key, "
-     "which is read from `--key-file` or `/etc/skein/cluster.key`. `--force` leaves out the "
-     "objects that cannot be read."},
+     "which is read from `--key-file` or `/etc/skein/cluster.key`."},
     {"cluster", HELP_CLUSTER, "[forget MEMBER...]",
      "Show the members with their state and replication lag.", OPTION_OUTPUT, 0, 0, cmd_cluster,
      NULL},
@@ -178,12 +171,12 @@ const struct command commands[] = {
      "`accept` keeps quarantined objects, and `drop` deletes them. `agree` confirms the deletions "
      "that this node is holding back."},
     {"vip", HELP_CLUSTER, "list | move NAME NODE",
-     "List virtual addresses, or move one to another node.", OPTION_OUTPUT, 1, 3, cmd_vip, NULL},
+     "List virtual addresses, or move one to another node.", OPTION_OUTPUT, 1, 3, cmd_vip,
+     "The column OWNER shows the holder."},
     {"drain", HELP_TRAFFIC, "NODE | endpoint BACKEND/ADDRESS [REASON]",
      "Take a node or an endpoint out of service until it is undrained.",
      OPTION_OUTPUT | OPTIONS_ACK | OPTION_FORCE | OPTION_NAMESPACE, 1, 3, cmd_drain,
-     "It stays drained across restarts, and an endpoint also when its Backend is applied. "
-     "`--force` drains it even if nothing else can take over its work."},
+     "It stays drained across restarts, and an endpoint also when its Backend is applied."},
     {"undrain", HELP_TRAFFIC, "NODE | endpoint BACKEND/ADDRESS",
      "Return a drained node or endpoint to service.",
      OPTION_OUTPUT | OPTIONS_ACK | OPTION_NAMESPACE, 1, 2, cmd_undrain, NULL},
@@ -204,13 +197,13 @@ const struct command commands[] = {
      "`-` reads standard input. Without `--isolated`, the node joins the members that the backup "
      "lists, and its changes "
      "reach them. It refuses a cluster key that does not decrypt the backup: that of `--key-file`, "
-     "or else that in the settings of the folder's node."},
+     "or else that in the configuration file of the folder's node."},
     {"top", HELP_TRAFFIC, "[SERVER...]", "Show live traffic, node load and the busiest routes.",
      OPTION_OUTPUT | OPTION_EVERY, 0, TOP_SERVERS_MAX, cmd_top,
      "Covers all nodes. With SERVER arguments, reads the metrics of those servers instead."},
     {"tail", HELP_TRAFFIC, "HOST", "Print the requests for a host on all nodes, until interrupted.",
      OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_LIMIT, 1, 1, cmd_tail,
-     "Works with the access log off. With `--limit`, exits after that many requests."},
+     "Works with the access log off."},
     {"context", HELP_SETUP,
      "[list | current | use CONTEXT | set [CONTEXT] | unset | delete CONTEXT]",
      "Save and select servers, credentials and default namespaces.",
@@ -219,13 +212,13 @@ const struct command commands[] = {
      "Without a name, it changes the current context. `unset` leaves no context current."},
     {"completion", HELP_SETUP, "bash|zsh|fish", "Print a shell completion script.", 0, 1, 1,
      cmd_completion, NULL},
-    {"init", HELP_SETUP, "", "Write the settings and key file of a cluster's first node.",
+    {"init", HELP_SETUP, "", "Write the configuration and key of a cluster's first node.",
      OPTIONS_SETUP | OPTION_VIRTUAL_ADDRESS | OPTION_SHARED | OPTION_ADMIN_TOKEN_FILE, 0, 0,
      cmd_init,
      "Writes `skein.yaml` and `cluster.key`, and never overwrites a file. The key is new unless "
      "you give `--key-file`. With `--start`, you can repeat the command after a failure."},
     {"join", HELP_SETUP, "PEER... --key-file FILE",
-     "Write the settings and key file of an additional node.", OPTIONS_SETUP | OPTION_CHECK, 1,
+     "Write the configuration and key of an additional node.", OPTIONS_SETUP | OPTION_CHECK, 1,
      JOIN_PEERS_MAX, cmd_init,
      "Each of up to 64 peers is the IP address or DNS name of a member; the default port is 7946. "
      "The node joins the cluster when it starts. `--start` first checks the ports, clock, key and "

@@ -7,7 +7,124 @@
 #include "node/base/paths.h"
 #include "node/base/reference.h"
 
+#include <string.h>
+
 enum { COMMAND_COLUMNS = 14 };
+
+/* Options whose meaning for one command differs from their text in args.c. */
+static const struct special_option {
+    const char *command;
+    option_set bit;
+    const char *term;
+    const char *help;
+} special_options[] = {
+    {"expose", OPTION_NAME, "--name NAME",
+     "Name of the Route and the Backend. Default: derived from HOST."},
+    {"expose", OPTION_FORCE, "--force",
+     "Update an existing Route and Backend, and keep their other fields."},
+    {"expose", OPTION_TIMEOUT, "--timeout SPAN",
+     "How long to wait for the certificate. Default: `5m`."},
+    {"create", OPTION_CERT, "--cert FILE", "The certificate chain (PEM) to store."},
+    {"create", OPTION_KEY, "--key FILE", "Its private key (PEM)."},
+    {"create", OPTION_FORCE, "--force",
+     "Replace an existing Certificate, for example with its renewal."},
+    {"get", OPTION_OUTPUT, "-o, --output FORM",
+     "Output format: `table`, `wide` (more about routes), `json`, `yaml` or `name`."},
+    {"endpoint", OPTION_WAIT, "--wait",
+     "Wait until all nodes have the change and, for `drain`, until none has a request or "
+     "connection in progress to the endpoints."},
+    {"endpoint", OPTION_TIMEOUT, "--timeout SPAN", "How long `drain --wait` waits. Default: `5m`."},
+    {"endpoint", OPTION_REASON, "--reason TEXT", "Why the endpoints are drained."},
+    {"endpoint", OPTION_FORCE, "--force", "Drain even the last usable endpoint."},
+    {"guard", OPTION_NAMESPACE, "-n, --namespace NAMESPACE",
+     "Include only the guards of this namespace."},
+    {"purge", OPTION_NAMESPACE, "-n, --namespace NAMESPACE",
+     "Purge only in this namespace. Default: that of the token, or else all. The context's applies "
+     "only to `--tag` or `--all` without `--host`."},
+    {"unban", OPTION_ALL, "--all", "Remove all bans of `--source`."},
+    {"import", OPTION_FILE, "-f, --file FILE",
+     "A configuration file, a folder of them, or `-` for standard input. Repeatable."},
+    {"import", OPTION_NAME, "--name NAME",
+     "Name of the import. Its objects get it as a label, so that a later import can replace them."},
+    {"import", OPTION_STRICT, "--strict",
+     "Report every difference that a client can see as an error."},
+    {"import", OPTION_ACME, "--acme", "Let the CA in Settings renew the hosts' certificates."},
+    {"export", OPTION_NAMESPACE, "-n, --namespace NAMESPACE",
+     "Export only this namespace. Default: all."},
+    {"export", OPTION_FORCE, "--force", "Leave out the objects of a backup that cannot be read."},
+    {"cluster", OPTION_OUTPUT, "-o, --output FORM",
+     "Output format: `table`, `wide`, `json` or `yaml`."},
+    {"token", OPTION_NAMESPACE, "-n, --namespace NAMESPACE",
+     "Restrict the new token to this namespace. Default: no restriction."},
+    {"admin-cert", OPTION_FORCE, "--force", "Confirm the rotation."},
+    {"audit", OPTION_SINCE, "--since WHEN", "Start this long ago, such as `1h`, or at this time."},
+    {"audit", OPTION_LIMIT, "--limit COUNT", "Show at most this many records. Default: 50."},
+    {"conflicts", OPTION_LIMIT, "--limit COUNT", "List at most this many edits. Default: 50."},
+    {"drain", OPTION_FORCE, "--force", "Drain it even if nothing else can take over its work."},
+    {"restore", OPTION_FORCE, "--force",
+     "Restore even if the cluster key does not decrypt the backup."},
+    {"tail", OPTION_LIMIT, "--limit COUNT", "Exit after this many requests."},
+    {"context", OPTION_NAMESPACE, "-n, --namespace NAMESPACE", "The default namespace to save."},
+};
+
+/* The full reference describes these once. A command that accepts a whole group names its title. */
+static const struct option_group {
+    const char *title;
+    option_set options;
+} option_groups[] = {
+    {"General options", OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_SELECTOR | OPTION_OUTPUT |
+                            OPTION_LIMIT | OPTION_SINCE},
+    {"Manifest options", OPTION_FILE | OPTION_RECURSIVE | OPTION_CHECK_VERSIONS | OPTION_IN_PARTS},
+    {"Pruning options", OPTION_PRUNE | OPTION_ADOPT},
+    {"Safety options", OPTION_DRY_RUN | OPTIONS_STRICT | OPTION_YES},
+    {"Guard options", OPTIONS_GUARD},
+    {"Acknowledgement options", OPTION_ACK | OPTION_ACK_TIMEOUT | OPTION_WAIT},
+    {"Setup options", OPTION_NAME | OPTION_ADVERTISE | OPTION_KEY_FILE | OPTION_CONFIG_DIR |
+                          OPTION_DATA_DIR | OPTION_ADMIN_LISTEN | OPTION_MONITORING_LISTEN |
+                          OPTION_START | OPTION_TIMEOUT},
+};
+
+/* Lists the options that are particular to the command, and returns its shared ones. */
+static option_set put_own_options(struct reference *doc, const struct command *command)
+{
+    option_set rest = command->options, shared = 0;
+    for (size_t i = 0; i < ARRAY_LEN(special_options); i++) {
+        const struct special_option *option = &special_options[i];
+        if (strcmp(option->command, command->name) == 0) {
+            reference_item(doc, option->term, option->help);
+            rest &= ~option->bit;
+        }
+    }
+    for (size_t i = 0; i < ARRAY_LEN(option_groups); i++) {
+        shared |= option_groups[i].options;
+    }
+    args_help(rest & ~shared, doc);
+    return rest & shared;
+}
+
+static void put_shared_names(struct reference *doc, option_set shared)
+{
+    if (shared == 0) {
+        return;
+    }
+    const char *separator = "Shared: ";
+    struct buf text;
+    buf_init(&text, REFERENCE_BYTES_MAX);
+    for (size_t i = 0; i < ARRAY_LEN(option_groups); i++) {
+        if ((option_groups[i].options & ~shared) == 0) {
+            (void)buf_printf(&text, "%s%s", separator, option_groups[i].title);
+            shared &= ~option_groups[i].options;
+            separator = ", ";
+        }
+    }
+    for (size_t i = 0; args_option(shared, i) != NULL; i++) {
+        (void)buf_printf(&text, "%s`%s`", separator, args_option(shared, i));
+        separator = ", ";
+    }
+    (void)buf_putc(&text, '.');
+    reference_paragraph(doc, text.data);
+    buf_deinit(&text);
+}
 
 static void put_kinds(struct reference *doc)
 {
@@ -97,7 +214,7 @@ void cli_print_help(const struct command *command, FILE *out)
         put_command(&doc, command);
         if (command->options != 0) {
             reference_section(&doc, "Options");
-            args_help(command->options, &doc);
+            args_help(put_own_options(&doc, command), &doc);
         }
         reference_section(&doc, "Global options");
         args_help(OPTIONS_ALL & ~command->options, &doc);
@@ -123,11 +240,18 @@ int cli_print_reference(struct cli *cli)
                               "standard output, and messages to standard error.");
     reference_section(&doc, "Global options");
     args_help(OPTIONS_ALL | OPTION_VERSION | OPTION_REFERENCE, &doc);
+    reference_section(&doc, "Shared options");
+    reference_paragraph(&doc,
+                        "Each command below names the groups and single options that it accepts.");
+    for (size_t i = 0; i < ARRAY_LEN(option_groups); i++) {
+        reference_subsection(&doc, option_groups[i].title);
+        args_help(option_groups[i].options, &doc);
+    }
     reference_section(&doc, "Commands");
     for (const struct command *command = commands; command->name != NULL; command++) {
         reference_subsection(&doc, command->name);
         put_command(&doc, command);
-        args_help(command->options, &doc);
+        put_shared_names(&doc, put_own_options(&doc, command));
     }
     put_kinds(&doc);
     put_environment(&doc);

@@ -156,7 +156,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The virtual address has no owner or several owners.
+          summary: The virtual address has no holder or several holders.
       - alert: SkeinAnycastAddressNotHeld
         expr: sum by (job, name) (skein_vip_anycast_held) == 0
         for: 1m

@@ -228,8 +228,9 @@ static bool verify(struct vip_net *net, uint64_t now_ms)
         if (one->holds && !presence.found[i]) {
             (void)remove_address(net, one, NULL); /* only makes the guard forget it */
             one->retry_ms = now_ms + RETRY_MS;
-            (void)snprintf(one->problem, sizeof(one->problem),
-                           "another program removed the address, or the guard did after a stall");
+            (void)snprintf(
+                one->problem, sizeof(one->problem),
+                "another program removed the address, or the watchdog did after a stall");
             lost = true;
         }
     }

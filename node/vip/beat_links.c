@@ -78,7 +78,7 @@ static void on_guard_gone(void *ctx, bool again)
     struct beat_thread *thread = ctx;
     thread->wills_due = true;
     if (!again) {
-        (void)err_set(&thread->problem, RC_IO, "the guard process ended and cannot be started");
+        (void)err_set(&thread->problem, RC_IO, "the watchdog process ended and cannot be started");
     }
     thread->dirty = true;
 }

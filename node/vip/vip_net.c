@@ -166,7 +166,7 @@ int vip_net_tell(struct vip_net *net, const struct guard_record *record, struct 
     if (!net->with_guard || guard_link_tell(&net->guard, record) == RC_OK) {
         return RC_OK;
     }
-    return err_set(err, RC_IO, "the guard process does not accept commands");
+    return err_set(err, RC_IO, "the watchdog process does not accept commands");
 }
 
 static int poll_fd(const struct vip_net *net, int fd, uint32_t event, struct err_info *err)

@@ -624,7 +624,7 @@ int vip_net_tell_all(struct vip_net *net, struct err_info *err)
     for (unsigned i = 0; i < VIP_WILLS_MAX && rc == RC_OK; i++) {
         const struct guard_will *will = &net->wills[i];
         if (will->len > 0 && vip_net_will(net, i, &will->to, will->bytes, will->len) != RC_OK) {
-            rc = err_set(err, RC_IO, "the guard process does not accept commands");
+            rc = err_set(err, RC_IO, "the watchdog process does not accept commands");
         }
     }
     return rc;

@@ -33,7 +33,12 @@ def test_a_field_of_a_shared_message_is_gated_on_every_path():
         'FEATURE("0.4.0", "TcpRoute", "to.sample", NULL, "*")',
         'FEATURE("0.4.0", "UdpRoute", "to.sample", NULL, NULL)',
         'IMPACT(target, "sample", LOSS_PROTECTION, rule_limit, .number = 5)']
-    assert "| `sample` | integer | A sample. Range: 1 to 2 KiB. | 0.4 |" in files["docs/reference/objects.md"]
+    assert "| `sample` | integer | A sample. Range: 1 to 2 KiB. |\n" in files["docs/reference/objects.md"]
+
+
+def test_the_reference_marks_the_fields_of_this_release():
+    version = ".".join(map(str, GENERATOR["Schema"](SOURCES).version))
+    assert "| A sample. *New.* |" in with_field(f"since={version} impact=harmless")["docs/reference/objects.md"]
 
 
 @pytest.mark.parametrize("arguments, error", [

@@ -179,7 +179,7 @@ export const kinds = {
     columns: {
       Mode: ({ spec }) => spec.mode ?? "Failover",
       Address: ({ spec }) => spec.address,
-      Owner: ({ status = {} }) => status.owner ?? status.holders?.join(", ") ?? mark("bad", "none"),
+      Holder: ({ status = {} }) => status.owner ?? status.holders?.join(", ") ?? mark("bad", "none"),
       Standbys: ({ status = {} }) => (status.standbys ?? []).join(", "),
       Shares: shares,
       "Last command": commands,

@@ -219,9 +219,10 @@ static void put_process(struct reference *doc)
     reference_section(doc, "Signals");
     reference_item(doc, "SIGTERM, SIGINT",
                    "Drain and stop. A second signal stops the node immediately.");
-    reference_item(doc, "SIGHUP",
-                   "Reload the key file and the certificate of the admin API. If the settings file "
-                   "has changed, log the command that applies it.");
+    reference_item(
+        doc, "SIGHUP",
+        "Reload the key file and the certificate of the admin API. If the configuration file "
+        "has changed, log the command that applies it.");
     reference_item(doc, "SIGUSR1", "Ignored. The node reopens a rotated log file by itself.");
     reference_item(
         doc, "SIGUSR2",
@@ -233,7 +234,8 @@ static void put_process(struct reference *doc)
     reference_item(doc, "70", "Any other error.");
     reference_item(doc, "74", "The data folder cannot be used.");
     reference_item(doc, "75", "Another node has this name.");
-    reference_item(doc, "78", "The key file, settings file or admin certificate cannot be used.");
+    reference_item(doc, "78",
+                   "The key file, configuration file or admin certificate cannot be used.");
     reference_section(doc, "See also");
     reference_paragraph(doc, "`skeinctl`(1)");
 }

@@ -184,7 +184,7 @@ char *vips_risk_text(const struct vips *vips, struct vips_census census)
     struct buf text;
     buf_init(&text, WARNING_BYTES_MAX); /* NAMES_MAX names fit */
     (void)buf_printf(&text,
-                     "if the owner fails, no node can take over: %zu of %zu members are up, and a "
+                     "if the holder fails, no node can take over: %zu of %zu members are up, and a "
                      "claim needs %zu; ",
                      census.up, census.members, census.members / 2 + 1);
     if (census.up == census.members) {

@@ -239,7 +239,7 @@ static char *describe_state(const struct share_row *row)
     const char *protocol = row->port.protocol == IPPROTO_UDP ? "UDP" : "TCP";
     switch (row->state) {
     case SHARE_NO_PASSING:
-        return mem_strdup("packets that the owner passes on do not arrive; the network must allow "
+        return mem_strdup("packets that the holder passes on do not arrive; the network must allow "
                           "any source address between the nodes");
     case SHARE_PORT_BLOCKED:
         return mem_printf("its firewall or rp_filter drops packets for %s port %u", protocol,
@@ -249,9 +249,9 @@ static char *describe_state(const struct share_row *row)
                           "firewall and the network's source address filter",
                           protocol, row->port.number);
     case SHARE_OTHER_PORTS:
-        return mem_strdup("its listen.http or listen.https has other ports than the owner's");
+        return mem_strdup("its listen.http or listen.https has other ports than the holder's");
     case SHARE_OTHER_SHARDS:
-        return mem_strdup("it is not in the same Refuse Shards as the owner; set spec.shard or "
+        return mem_strdup("it is not in the same Refuse Shards as the holder; set spec.shard or "
                           "spec.nodeSelector");
     case SHARE_NO_RULES:
         return mem_strdup("its kernel rejects the nf_tables rules");
@@ -343,7 +343,7 @@ void vips_share_warnings(const struct vips *vips, const struct vip_entry *entry,
     char name[VIPS_NAME_MAX];
     if (entry->state.port_count > STEER_PORTS_MAX) {
         status_append(&status->warnings, &status->n_warnings,
-                      mem_printf("only %d of %zu ports are shared; the owner serves the "
+                      mem_printf("only %d of %zu ports are shared; the holder serves the "
                                  "others alone",
                                  STEER_PORTS_MAX, entry->state.port_count));
     }
@@ -355,7 +355,7 @@ void vips_share_warnings(const struct vips *vips, const struct vip_entry *entry,
                                            (uint16_t)(port->port.number + port->port.more)};
             char text[PORT_SPAN_TEXT_MAX];
             status_append(&status->warnings, &status->n_warnings,
-                          mem_printf("the owner serves %s port %s alone, because it is %s on %s",
+                          mem_printf("the holder serves %s port %s alone, because it is %s on %s",
                                      port->port.protocol == IPPROTO_UDP ? "UDP" : "TCP",
                                      port_span_format(span, text),
                                      port->state == SHARE_OTHER_PORTS ? "not open" : "blocked",

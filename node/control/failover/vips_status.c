@@ -23,10 +23,10 @@ static const char *claim_problem_text(enum claim_problem problem)
         return "another host on the link answers for this address; find it by its ARP entry and "
                "take the address away from it, or choose another one";
     case CLAIM_STILL_SERVES:
-        return "the owner sends no heartbeats but the address responds: traffic between nodes is "
+        return "the holder sends no heartbeats but the address responds: traffic between nodes is "
                "interrupted, so the address is not moved";
     case CLAIM_FILTERED:
-        return "the owner responds to ARP but not to IP traffic from the other nodes, so the "
+        return "the holder responds to ARP but not to IP traffic from the other nodes, so the "
                "address is not moved; check the firewall between them";
     case CLAIM_NO_MAJORITY:
         return "no majority of the members is reachable, so the address is not claimed; restore "
@@ -35,7 +35,7 @@ static const char *claim_problem_text(enum claim_problem problem)
     case CLAIM_CUT_OFF:
         return "this node is isolated: it reaches neither a member nor its gateway";
     case CLAIM_DAMPED:
-        return "it moved too often recently; it stays until its owner fails";
+        return "it moved too often recently; it stays until its holder fails";
     case CLAIM_NOT_ADDED:
         return "the address could not be put on the interface";
     case CLAIM_TAKEN_AWAY:
@@ -335,7 +335,7 @@ void vips_status(struct vips *vips, const struct object *object)
     const struct gossip_member *owner = member_with_id(vips->control->core, seen.owner);
     bool is_unreachable = owner != NULL && owner->state == MEMBER_DEAD && entry->able &&
                           entry->view.problem == CLAIM_FINE;
-    status->problem = is_unreachable ? mem_printf("its last owner %s is unreachable and may still "
+    status->problem = is_unreachable ? mem_printf("its last holder %s is unreachable and may still "
                                                   "serve it; check the firewall between the nodes",
                                                   vips_member_name(vips, seen.owner, name))
                                      : problem_of(status, entry->anycast);
@@ -376,7 +376,7 @@ static void gauges(const struct vips *vips, struct buf *out)
     holder_gauge(vips, "skein_vip_anycast_held", "1 when this node holds the anycast address.",
                  true, out);
     text_family(out, "skein_vip_term", "gauge",
-                "Highest known term of the virtual address; it grows with each new owner.");
+                "Highest known term of the virtual address; it grows with each new holder.");
     for (size_t i = 0; i < vips->set.count; i++) {
         const struct vip_entry *entry = &vips->set.entries[i];
         text_sample(out, "skein_vip_term", TEXT_LABELS("name", entry->id), entry->view.term);
@@ -430,7 +430,7 @@ void vips_metrics(const void *self, struct buf *out)
          claims->taken + claims->released + claims->handed},
         {"skein_vip_beats_sent_total", "Heartbeats sent.", claims->beats_sent},
         {"skein_vip_beats_received_total", "Heartbeats received.", claims->beats_received},
-        {"skein_vip_beats_missed_total", "Times that an owner's heartbeats stopped.",
+        {"skein_vip_beats_missed_total", "Times that a holder's heartbeats stopped.",
          claims->beats_missed},
         {"skein_vip_checks_total", "Checks made before claiming a virtual address.",
          claims->checks},

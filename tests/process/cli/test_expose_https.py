@@ -209,6 +209,13 @@ def test_help_fits_80_columns(node):
         assert text and max(map(len, text.splitlines())) <= 80
 
 
+def test_help_describes_an_option_for_its_own_command(node):
+    for command, own, foreign in (("init", "Name of the node", "drain"), ("expose", "Name of the Route", "import"),
+                                  ("unban", "Remove all bans", "Purge"), ("import", "Name of the import", "traffic")):
+        text = node.ctl("help", command).stdout
+        assert own in text and foreign not in text, text
+
+
 @pytest.mark.parametrize("scheme", ["h2", "h2c"])
 def test_http2_schemes(node, scheme):
     result = node.ctl("expose", "forms.test", f"{scheme}://a.localhost:1", "--dry-run", "-o", "json")

@@ -283,5 +283,5 @@ def test_a_node_that_starts_with_its_link_down_claims_nothing(start):
 def test_peers_name_a_holder_that_a_firewall_hides(start):
     _, holder, (other,) = start(2)
     holder.filter([f"iif eth0 meta l4proto {{ tcp, udp }} th dport {GOSSIP_PORT} drop"])
-    until(lambda: f"owner {holder.name} is unreachable" in str(status(other)), "the status names it", 30, pause=0.2)
+    until(lambda: f"holder {holder.name} is unreachable" in str(status(other)), "the status names it", 30, pause=0.2)
     assert holder.holds() and not other.holds()

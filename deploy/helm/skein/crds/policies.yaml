@@ -1943,7 +1943,7 @@ spec:
                       startDown: {"description": "An endpoint without a verdict counts as down until a probe has passed. Default: false.", "type": "boolean"}
                       steps:
                         type: "array"
-                        description: "Steps of a conversation that a `Tcp` check must complete. Default: none. Up to 16 entries."
+                        description: "What a `Tcp` check sends and expects. Default: none. Up to 16 entries."
                         items:
                           type: "object"
                           x-kubernetes-preserve-unknown-fields: true

@@ -816,7 +816,7 @@ spec:
                   startDown: {"description": "An endpoint without a verdict counts as down until a probe has passed. Default: false.", "type": "boolean"}
                   steps:
                     type: "array"
-                    description: "Steps of a conversation that a `Tcp` check must complete. Default: none. Up to 16 entries."
+                    description: "What a `Tcp` check sends and expects. Default: none. Up to 16 entries."
                     items:
                       type: "object"
                       x-kubernetes-preserve-unknown-fields: true
@@ -1146,7 +1146,7 @@ spec:
                           description: "Domains into which a CNAME at `_acme-challenge` may lead. Default: none. Up to 64 entries."
                           items: {"type": "string"}
                           maxItems: 64
-                        command: {"description": "Has the program in the node setting `acme.dnsCommand` write the records. Use it instead of `rfc2136`. Default: false.", "type": "boolean"}
+                        command: {"description": "Has the program in `acme.dnsCommand` of the configuration file write the records. Use it instead of `rfc2136`. Default: false.", "type": "boolean"}
                     maxItems: 16
                   profile: {"description": "A certificate profile of the CA, such as `tlsserver`. IP addresses use `shortlived` if the CA has it. Default: the CA's.", "type": "string"}
                   fallback:
