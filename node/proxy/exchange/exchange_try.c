@@ -155,10 +155,24 @@ static __attribute__((noinline)) void refuse_full(struct exchange *exchange)
     exchange_answer_with(exchange, &answer);
 }
 
+/* A held request makes any number of attempts, and each would grant a stream another window. So a
+ * body that fills the next upstream anyway keeps its client paused until that upstream has room. */
+static bool awaits_connection(const struct exchange *exchange)
+{
+    return exchange->body.len > 4 * (size_t)SOCK_FULL_BYTES && exchange->attempt.held_until_ms != 0;
+}
+
+static void resume_client(struct exchange *exchange)
+{
+    if (!awaits_connection(exchange)) {
+        exchange->client->ops->hold(exchange->client, false);
+    }
+}
+
 static void on_hold_end(struct waiter *waiter)
 {
     struct exchange *exchange = CONTAINER_OF(waiter, struct exchange, waiter);
-    exchange->client->ops->hold(exchange->client, false);
+    resume_client(exchange);
     exchange_try(exchange);
 }
 
@@ -260,6 +274,9 @@ static void send_request(struct exchange *exchange, struct upstream_side *upstre
     }
     upstream->ops->request(upstream);
     exchange->head_sent = true;
+    if (UNLIKELY(awaits_connection(exchange)) && upstream->ops->phase(upstream) == UPSTREAM_READY) {
+        exchange->client->ops->hold(exchange->client, false);
+    }
     for (const struct chunk *chunk = exchange->body.head; chunk != NULL; chunk = chunk->next) {
         upstream->ops->data(upstream, chunk->bytes + chunk->start, chunk->end - chunk->start);
     }
@@ -355,7 +372,7 @@ static struct endpoint *find_place(struct exchange *exchange)
     switch (place_seek(exchange->worker, &ask, &exchange->waiter, &endpoint)) {
     case PLACE_TAKEN:
         if (waited) {
-            exchange->client->ops->hold(exchange->client, false);
+            resume_client(exchange);
         }
         return endpoint;
     case PLACE_WAITING:
@@ -428,7 +445,7 @@ void exchange_end_backoff(struct exchange *exchange)
     if (stays || !place_is_there(exchange->worker, &ask)) {
         attempt_readmit(&exchange->attempt);
     }
-    exchange->client->ops->hold(exchange->client, false);
+    resume_client(exchange);
     exchange_try(exchange);
 }
 
@@ -438,7 +455,7 @@ static void try_another(struct exchange *exchange)
         back_off(exchange);
         return;
     }
-    exchange->client->ops->hold(exchange->client, false);
+    resume_client(exchange);
     exchange_try(exchange);
 }
 
@@ -450,7 +467,7 @@ static void repeat(struct exchange *exchange)
     exchange->upstream->exchange = NULL;
     exchange->upstream = NULL;
     exchange->endpoint = NULL;
-    exchange->client->ops->hold(exchange->client, false);
+    resume_client(exchange);
     try_endpoint(exchange, endpoint);
 }
 
@@ -468,7 +485,7 @@ void exchange_race_won(struct exchange *exchange, struct upstream_side *upstream
     exchange->connected_ns =
         upstream->ops->phase(upstream) == UPSTREAM_READY ? exchange->sent_ns : 0;
     exchange->endpoint = endpoint;
-    exchange->client->ops->hold(exchange->client, false);
+    resume_client(exchange);
     send_request(exchange, upstream);
 }
 
@@ -514,8 +531,8 @@ void exchange_upstream_lost(struct exchange *exchange, enum lost lost, int error
     if (again) {
         try_another(exchange);
     } else {
-        if (any_byte) {
-            forget_body(exchange); /* it has begun to be answered */
+        if (any_byte || !(exchange->idempotent || unprocessed)) {
+            forget_body(exchange); /* neither a fallback nor a wait may send it again */
         }
         give_up(exchange, exchange->attempt.failure);
     }

@@ -426,6 +426,9 @@ static void on_connected(struct sock *sock)
         exchange_note_connected(up->side.exchange);
         endpoint_connect_took(up->endpoint, (exchange->connected_ns - exchange->sent_ns) / 1000);
         race_forget(up->side.exchange);
+        if (exchange->attempt.held_until_ms != 0 && !sock->full && exchange->spool == NULL) {
+            exchange_upstream_full(up->side.exchange, false); /* see awaits_connection */
+        }
     }
     wheel_clear(&worker_of(up)->io.wheel, &up->timer);
     upstream_touch(up);

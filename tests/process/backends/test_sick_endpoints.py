@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import itertools
 import socket
+import ssl
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -14,6 +15,7 @@ from support.api import backend, documents, route, tcp_route
 from support.checked import Checked
 from support.h2_site import Endpoint, headers
 from support.origin import Origin
+from support.pki import Pki, server_context
 from support.ports import free_port
 from support.proxy_driver import Script, Wire, dial, quiet_for
 from support.wait import SLOW, until
@@ -201,6 +203,47 @@ def test_requests_wait_for_the_first_endpoint_of_an_empty_backend(site, own):
     wait_queued(site, host, 1)
     site.set_backend(host, own(Endpoint()).address, waitForEndpoint="5m")
     assert peer.answer(stream)[2] == b"body"
+
+
+@pytest.mark.parametrize("protocol", ["Http1", "Http2"])
+def test_attempts_of_a_held_upload_grant_no_window(site, own, protocol):
+    origin, body = own(Origin("a")), bytes(6 << 20)
+    host = site.serve(f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}", protocol=protocol, waitForEndpoint="5m")
+    peer = own(h2.dial(site.owner.http_port))
+    stream, sent = peer.open("/", "POST", host, [("content-length", str(len(body)))], end=False), 0
+    for _ in range(25):
+        before = site.metric("connect_errors_total", host)
+        until(lambda: site.metric("connect_errors_total", host) != before, "another attempt fails")
+        peer.ping()
+        room = min(stream.window, peer.window)
+        peer.write(stream, bytes(room), end=False)
+        sent += room
+    assert sent < 3 << 20
+    if protocol == "Http2":
+        origin = own(Endpoint(settings={h2.INITIAL_WINDOW: 1 << 30}))
+    site.set_backend(host, origin.address, protocol=protocol, waitForEndpoint="5m")
+    peer.write(stream, body[sent:])
+    assert peer.answer(stream)[0] == 200
+    assert (origin.requests[0].body if protocol == "Http2" else origin.requests[0][3]) == body
+
+
+def test_a_post_that_was_read_does_not_wait_after_a_tls_alert(site, own, tmp_path):
+    context, seen = server_context(Pki(str(tmp_path)).leaf("a.test")), []
+
+    def read_and_alert(wire, _):
+        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        tls = context.wrap_bio(incoming, outgoing, True)
+        while data := wire.sock.recv(65536):
+            incoming.write(data)
+            with contextlib.suppress(ssl.SSLError):
+                seen.append(tls.read(65536))
+                incoming.write(b"\x17\3\3\0\x20" + bytes(32))  # a record that cannot be decrypted
+                tls.read(1)
+            wire.send(outgoing.read())
+
+    host = site.serve(own(Script(read_and_alert)).address, tls={"verify": "Skip"}, **WAITING)
+    assert send(own(dial(site.owner.http_port)), host).response()[0] == 502
+    assert sum(data.startswith(b"POST") for data in seen) == 1
 
 
 @pytest.mark.parametrize("leaving", [0, 1])
