@@ -411,7 +411,9 @@ static void side_data(struct client_side *side, const char *bytes, size_t len)
 {
     struct client_stream *stream = of_side(side);
     stream->left -= len;
-    stream->ended = stream->left == 0;
+    /* A buffered response ends later, and its stream must not close before that. */
+    stream->ended =
+        stream->left == 0 && (side->exchange == NULL || side->exchange->response_buffer == NULL);
     stream->mux->ops->send_data(stream, bytes, len);
 }
 

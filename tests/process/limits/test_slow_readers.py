@@ -74,6 +74,19 @@ def test_stream_readers(site, proto, entry):
     peer.close()
 
 
+def test_a_buffered_response_is_logged_as_complete(site, proto):
+    size, host = 3 << 19, serve(site, 1)
+    peer = site.closing(proto.connect(site.owner, host))
+    stream = peer.open(f"/{size}", host=host)
+    stream.held = True
+    peer.until(lambda: stream.pairs)
+    assert site.owner.get(host).status == 200
+    peer.allow(stream, size)
+    assert peer.answer(stream)[2] == CONTENT[:size]
+    peer.ping()
+    assert [record["status"] for record in site.logged(host, 2)] == [200, 200]
+
+
 def test_a_response_above_the_limit_keeps_its_slot(site):
     host = serve(site, 1, wait="500ms")
     wire = stall(site, site.owner, host, len(CONTENT))
