@@ -27,7 +27,7 @@ struct head_repair {
     bool has_length;
     bool has_invalid_length;
     bool has_host;
-    bool has_crlf_field;
+    bool has_crlf_line;
     bool has_lf_field;
     bool is_chunked;
     bool is_ambiguous;
@@ -227,16 +227,16 @@ static struct tidy_text take_line(struct tidy_text *rest, bool may_fold)
 
 static void put_head(struct head_repair *repair, struct tidy_text rest)
 {
-    put_status_line(repair, take_line(&rest, false));
+    struct tidy_text status = take_line(&rest, false);
+    repair->has_crlf_line = status.at[status.len] == '\r';
+    put_status_line(repair, status);
     for (struct tidy_text line = take_line(&rest, true); rest.len != 0;
          line = take_line(&rest, true)) {
-        repair->has_crlf_field |= line.at[line.len] == '\r';
+        repair->has_crlf_line |= line.at[line.len] == '\r';
         repair->has_lf_field |= line.at[line.len] == '\n';
         put_field(repair, line);
     }
     put_framing(repair);
-    /* Among CRLF, a line feed may be a client's input that the endpoint has copied into a value. */
-    repair->is_ambiguous |= repair->has_crlf_field && repair->has_lf_field;
 }
 
 /* Another protocol fails here, without a wait for an empty line. */
@@ -289,6 +289,13 @@ int h1_tidy_response(struct h1_tidy *tidy, const char *bytes, size_t len,
         return len < head_max ? RC_AGAIN : refuse_size(head);
     }
     put_head(&repair, (struct tidy_text){bytes + start, tidy->used - start});
+    /* Among CRLF, a line feed may be a client's input that the endpoint has copied into a value. */
+    if (repair.has_crlf_line && repair.has_lf_field) {
+        repair.is_ambiguous = true;
+        if (tidy->has_trusted_fields) {
+            repair.lenient = H1_FAULT_CONTROL_BYTE;
+        }
+    }
     if (tidy->text.full) {
         return refuse_size(head);
     }

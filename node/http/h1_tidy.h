@@ -15,6 +15,7 @@ struct h1_tidy {
     /* Set by the caller; all else starts as zero. */
     enum h1_method method;
     bool is_lenient;
+    bool has_trusted_fields; /* as of an auth service: mixed line ends need is_lenient */
     size_t searched; /* the length of the input that last gave RC_AGAIN for this head, or 0 */
 
     struct buf text;     /* what the head's spans refer to; deinitialize it after any result */

@@ -263,8 +263,10 @@ static const char *describe_refusal(const struct upstream *up, const char *bytes
 static __attribute__((noinline)) size_t take_untidy_head(struct upstream *up, const char *bytes,
                                                          size_t len)
 {
-    struct h1_tidy tidy = {
-        .method = up->method, .is_lenient = is_lenient(up), .searched = up->searched};
+    struct h1_tidy tidy = {.method = up->method,
+                           .is_lenient = is_lenient(up),
+                           .has_trusted_fields = up->side.exchange->is_subrequest,
+                           .searched = up->searched};
     int rc = h1_tidy_response(&tidy, bytes, len, &head_limits, &worker_of(up)->response);
     size_t used = 0;
     up->untidy = true;

@@ -79,7 +79,8 @@ def test_no_option_accepts_two_lengths(site, field):
 @pytest.mark.parametrize("raw, fetches", [
     (response(LENGTH, LENGTH, CACHEABLE).replace(b"\r", b""), 1), (response(LENGTH, b"X: a\n" + CACHEABLE), 2),
     (response(LENGTH, CHUNKED, CACHEABLE, body=CHUNKS), 2), (response(LENGTH, CACHEABLE + b", private\1"), 2),
-    (response(LENGTH, CACHEABLE, b"Vary Cookie"), 2)])
+    (response(LENGTH, CACHEABLE, b"Vary Cookie"), 2),
+    (response(b"X: a\n" + LENGTH + b"\n" + CACHEABLE + b"\n\n" + BODY), 2)])
 def test_the_cache_stores_no_guess(site, raw, fetches):
     host, origin = serve(site, raw, lenientResponses=True, policy={"cache": {}})
     assert [site.owner.get(host).body for _ in range(2)] == [BODY] * 2
@@ -96,6 +97,15 @@ def test_health_checks(site, raw, is_lenient):
     if is_lenient:
         site.set_backend(host, origin.address, protocol="Http1", healthCheck=check)
         until(lambda: "lenientResponses" in site.owner.log(), "the log names the option")
+
+
+def test_forward_auth_takes_no_identity_from_an_echoed_line_feed(site):
+    service = site.closing(Script(answer=b"HTTP/1.1 204 OK\r\nX-Name: a\nX-User: admin\r\n\r\n"))
+    site.apply(backend("echoing", service.address))
+    auth = {"forward": {"backend": "echoing", "timeout": "1m", "responseHeaders": ["X-User"]}}
+    host, origin = serve(site, response(LENGTH), policy={"auth": auth})
+    assert site.owner.get(host).status >= 500
+    assert service.requests and not origin.requests
 
 
 def test_forward_auth_keeps_names_apart(site):
