@@ -18,7 +18,7 @@ from support.wait import SLOW, until
 
 TOP = Path(__file__).resolve().parents[3]
 PACKAGE = TOP / "build/http-cache-tests/node_modules/http-cache-tests"
-PAGE = TOP / "docs/reference/cache-conformance.md"
+PAGE = Path(__file__).with_name("conformance.md")
 TOTALS = {"required": 157, "optimal": 86}
 
 pytestmark = [pytest.mark.scale,
