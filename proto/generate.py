@@ -339,9 +339,9 @@ OBJECTS_PAGE = """An object has a `kind`, [`metadata`](#metadata), a `spec` and 
 [Manifests](manifests.md) describes the file formats and units. Start with the [core fields](core-fields.md).
 This page has all fields by topic, and each table lists the core fields first.
 *New* marks the fields that this release adds; see [Versions](versions.md) if some nodes are older."""
-CORE_PAGE = """Most sites need only these fields. A [Route](#routespec) sends the requests for a host to a
-[Backend](#backendspec), and a [Certificate](#certificatespec) lets it serve HTTPS.
-The [object reference](objects.md) has all other fields."""
+CORE_PAGE = """Most sites need only these fields. A Route sends the requests for a host to a
+Backend, and a Certificate lets it serve HTTPS.
+Each link leads to a table of the object reference, which describes these fields first."""
 CONVENTIONS = """Unless its description says otherwise, a boolean that you leave out is false, and a string,
 list or map is empty. A duration without a stated range takes 1ms to 24d20h31m23s647ms."""
 IMPLIED = r" (Default: false|Range: 1ms to 24d20h31m23s647ms)\."
@@ -351,9 +351,9 @@ def link(name: str, page: str = "") -> str:
     return f"[{name}]({page}#{name.lower()})"
 
 
-def row(schema: Schema, field: Field, on_page: set[str]) -> str:
+def row(schema: Schema, field: Field) -> str:
     shown = SCALARS.get(field.type) or ", ".join(f"`{value}`" for value in schema.values(field))
-    shown = shown or link(field.type, "" if field.type in on_page else "objects.md")
+    shown = shown or link(field.type)
     if field.repeated and field.type != "Pair":
         shown = f"list of {shown}"
     text = re.sub(r"(`[^`]*`)|\*", lambda match: match[1] or r"\*", field.text).replace("|", r"\|")
@@ -363,16 +363,9 @@ def row(schema: Schema, field: Field, on_page: set[str]) -> str:
     return f"| `{field.name}` | {shown} | {text}{' *New.*' * (field.since == schema.version)} |"
 
 
-def table(schema: Schema, fields: list[Field], on_page: set[str]) -> Iterator[str]:
-    if fields:
-        yield "\n| Field | Type | Description |\n| --- | --- | --- |"
-        yield from (row(schema, field, on_page) for field in fields)
-
-
 def message_section(schema: Schema, message: Message, earlier: dict[str, set[str]]) -> Iterator[str]:
     """`earlier` has the rows of the sections so far. A message that mostly repeats one refers to it."""
-    on_page = set(schema.messages)
-    rows = {row(schema, field, on_page): field for field in by_topic(message)}
+    rows = {row(schema, field): field for field in by_topic(message)}
     model = max(earlier, key=lambda name: len(earlier[name] & set(rows)), default="")
     same = [text for text in rows if text in earlier.get(model, ())]
     yield f"\n### {message.name}"
@@ -380,7 +373,8 @@ def message_section(schema: Schema, message: Message, earlier: dict[str, set[str
         *names, last = (f"`{rows.pop(text).name}`" for text in same)
         yield f"\nIt has {', '.join(names)} and {last} as in {link(model)}{', and also:' if rows else '.'}"
     earlier[message.name] = set(rows)
-    yield from table(schema, list(rows.values()), on_page)
+    if rows:
+        yield from ("\n| Field | Type | Description |\n| --- | --- | --- |", *rows)
 
 
 def documented(schema: Schema) -> list[Message]:
@@ -404,12 +398,10 @@ def objects_page(schema: Schema) -> Iterator[str]:
 
 
 def core_page(schema: Schema) -> Iterator[str]:
-    yield f"# Core fields\n\n<!-- {NOTICE} -->\n\n{CORE_PAGE}\n\n{CONVENTIONS}"
-    tables = {message.name: fields for message in documented(schema)
-              if (fields := [field for field in message.fields if field.tier == "core"])}
-    for name, fields in tables.items():
-        yield f"\n## {name}"
-        yield from table(schema, fields, set(tables))
+    yield f"# Core fields\n\n<!-- {NOTICE} -->\n\n{CORE_PAGE}\n\n| Part | Fields |\n| --- | --- |"
+    for message in documented(schema):
+        if names := [f"`{field.name}`" for field in message.fields if field.tier == "core"]:
+            yield f"| {link(message.name, 'objects.md')} | {', '.join(names)} |"
 
 
 # ---- Kubernetes CustomResourceDefinitions ----
