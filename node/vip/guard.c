@@ -34,6 +34,7 @@ enum {
 
 struct guard {
     int fd;
+    pid_t router_pid;
     int router_fd;   /* of its process; -1: the system has no such descriptors */
     int will_fds[2]; /* IPv4, IPv6; opened before they are needed; -1 if there is no such family */
     uint64_t fence_ms;
@@ -130,6 +131,12 @@ static void wait_for_router(const struct guard *guard)
     struct pollfd gone = {.fd = guard->router_fd, .events = POLLIN};
     if (guard->router_fd >= 0) {
         (void)poll(&gone, 1, CLOSING_MS);
+        return;
+    }
+    /* Before Linux 5.3 there is no such descriptor, but the router's end changes the parent. */
+    uint64_t deadline_ms = time_mono_ms() + CLOSING_MS;
+    while (getppid() == guard->router_pid && time_mono_ms() < deadline_ms) {
+        (void)poll(NULL, 0, 1);
     }
 }
 
@@ -171,10 +178,10 @@ static void detach(struct guard *guard)
     if (chdir("/") != 0) {
         return; /* harmless: it keeps a folder busy */
     }
-    if (guard->fd > 3) {
-        (void)close_range(3, (unsigned)guard->fd - 1, 0);
+    for (int fd = 3; fd < guard->fd; fd++) {
+        (void)close(fd);
     }
-    (void)close_range((unsigned)guard->fd + 1, ~0U, 0);
+    closefrom(guard->fd + 1); /* unlike close_range, it works before Linux 5.9 */
 }
 
 int vip_guard_main(int argc, char **argv)
@@ -199,7 +206,8 @@ int vip_guard_main(int argc, char **argv)
     }
     guard.will_fds[0] = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     guard.will_fds[1] = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    guard.router_fd = (int)syscall(SYS_pidfd_open, getppid(), 0);
+    guard.router_pid = getppid();
+    guard.router_fd = (int)syscall(SYS_pidfd_open, guard.router_pid, 0);
     serve(&guard);
     return 0;
 }
