@@ -5,6 +5,7 @@
 
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
+#include "node/base/system_ca.h"
 #include "node/base/url.h"
 #include "node/base/user_text.h"
 #include "node/tls/tls_pin.h"
@@ -262,6 +263,13 @@ static void set_up(struct client *client, const char *method, const char *url,
     (void)curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT_MS, (long)CONNECT_TIMEOUT_MS);
     if (client->unix_path != NULL) {
         (void)curl_easy_setopt(curl, CURLOPT_UNIX_SOCKET_PATH, client->unix_path);
+    }
+    struct system_ca host = system_ca_find_readable();
+    if (host.file != NULL || host.folders != NULL) {
+        (void)curl_easy_setopt(curl, CURLOPT_CAINFO, host.file);
+    }
+    if (host.folders != NULL) {
+        (void)curl_easy_setopt(curl, CURLOPT_CAPATH, host.folders);
     }
     if (client->ca != NULL) {
         (void)curl_easy_setopt(curl, CURLOPT_CAINFO, client->ca);

@@ -6,6 +6,7 @@
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
+#include "node/base/system_ca.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -94,6 +95,14 @@ static void add_header(struct transfer *transfer, const char *line)
 static void set_credentials(struct transfer *transfer, const struct remote *remote)
 {
     CURL *easy = transfer->easy;
+    struct system_ca host = system_ca_find_readable();
+    if (host.file != NULL || host.folders != NULL) {
+        curl_easy_setopt(easy, CURLOPT_CAINFO, host.file);
+        curl_easy_setopt(easy, CURLOPT_PROXY_CAINFO, host.file);
+    }
+    if (host.folders != NULL) {
+        curl_easy_setopt(easy, CURLOPT_CAPATH, host.folders);
+    }
     set_pem(easy, &remote->ca, CURLOPT_CAINFO, CURLOPT_CAINFO_BLOB);
     struct material bearer = remote->token, cert = remote->cert, key = remote->key;
     if (remote->plugin != NULL) {

@@ -10,6 +10,7 @@
 #include "node/base/ascii.h"
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
+#include "node/base/system_ca.h"
 #include "node/base/timesrc.h"
 #include "node/net/libcurl.h"
 #include "node/net/outbound_proxy.h"
@@ -147,25 +148,17 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
                : socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
 }
 
-/* Returns NULL for a variable that is unset or empty. */
-static const char *variable(const char *name)
-{
-    const char *value = getenv(name);
-    return value != NULL && value[0] != '\0' ? value : NULL;
-}
-
 static void set_trust_options(const struct libcurl *curl, const struct fetch *fetch)
 {
     CURL *easy = fetch->transfer->easy;
-    const char *file = variable("SSL_CERT_FILE");
-    const char *folders = variable("SSL_CERT_DIR");
-    if (file != NULL) {
-        (void)curl->easy_setopt(easy, CURLOPT_CAINFO, file);
-        (void)curl->easy_setopt(easy, CURLOPT_PROXY_CAINFO, file);
+    struct system_ca host = system_ca_find();
+    if (host.file != NULL || host.folders != NULL) {
+        (void)curl->easy_setopt(easy, CURLOPT_CAINFO, host.file);
+        (void)curl->easy_setopt(easy, CURLOPT_PROXY_CAINFO, host.file);
     }
-    if (file != NULL || folders != NULL) {
-        (void)curl->easy_setopt(easy, CURLOPT_CAPATH, folders);
-        (void)curl->easy_setopt(easy, CURLOPT_PROXY_CAPATH, folders);
+    if (host.is_overridden || host.folders != NULL) {
+        (void)curl->easy_setopt(easy, CURLOPT_CAPATH, host.folders);
+        (void)curl->easy_setopt(easy, CURLOPT_PROXY_CAPATH, host.folders);
     }
     if (fetch->ca != NULL) {
         char *copy = mem_strdup(fetch->ca); /* the member is not const */
@@ -180,8 +173,8 @@ static void set_trust_options(const struct libcurl *curl, const struct fetch *fe
     char *bundle = NULL;
     if (fetch->keeps_nothing) {
         (void)curl->easy_setopt(easy, CURLOPT_CA_CACHE_TIMEOUT, 0L);
-    } else if (folders == NULL && curl->easy_getinfo(easy, CURLINFO_CAINFO, &bundle) == CURLE_OK &&
-               bundle != NULL) {
+    } else if (host.folders == NULL &&
+               curl->easy_getinfo(easy, CURLINFO_CAINFO, &bundle) == CURLE_OK && bundle != NULL) {
         (void)curl->easy_setopt(easy, CURLOPT_CAPATH, NULL);
         (void)curl->easy_setopt(easy, CURLOPT_CA_CACHE_TIMEOUT, 300L);
     }

@@ -5,6 +5,7 @@
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/system_ca.h"
 #include "node/tls/crypto.h"
 #include "node/tls/tls_err.h"
 #include "node/tls/tls_lib_int.h"
@@ -20,13 +21,6 @@ bool tls_host_is_fips(void)
     (void)OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CONFIG, NULL); /* tls_host_check finds failures */
     return EVP_default_properties_is_fips_enabled(NULL) == 1 ||
            OSSL_PROVIDER_available(NULL, "fips") == 1;
-}
-
-/* Returns NULL for a variable that is unset or empty. */
-static const char *path_from(const char *variable)
-{
-    const char *path = getenv(variable);
-    return path != NULL && *path != '\0' ? path : NULL;
 }
 
 int tls_host_check(struct err_info *err)
@@ -50,26 +44,25 @@ int tls_host_check(struct err_info *err)
         log_info("OpenSSL is configured for FIPS", "version=%s",
                  OpenSSL_version(OPENSSL_VERSION_STRING));
     }
-    const char *file = path_from(X509_get_default_cert_file_env());
-    if (file != NULL && access(file, R_OK) != 0) {
-        log_warn("cannot read SSL_CERT_FILE", "path=%s reason=\"%s\"", file, strerror(errno));
+    struct system_ca ca = system_ca_find();
+    if (ca.is_overridden && access(ca.file, R_OK) != 0) {
+        log_warn("cannot read SSL_CERT_FILE", "path=%s reason=\"%s\"", ca.file, strerror(errno));
     }
     return RC_OK;
 }
 
 void tls_host_load_cas(X509_STORE *store, OSSL_LIB_CTX *libctx)
 {
-    const char *file = path_from(X509_get_default_cert_file_env());
-    const char *folders = path_from(X509_get_default_cert_dir_env());
+    struct system_ca ca = system_ca_find();
     /* A source that cannot be read adds no trust, and verification then fails. */
-    if (file != NULL) {
-        (void)X509_STORE_load_file_ex(store, file, libctx, NULL);
-    } else {
+    if (!ca.is_overridden) {
         (void)X509_STORE_load_file_ex(store, X509_get_default_cert_file(), libctx, NULL);
-        (void)X509_STORE_load_file_ex(store, "/etc/ssl/certs/ca-certificates.crt", libctx, NULL);
     }
-    if (folders != NULL) {
-        (void)X509_STORE_load_path(store, folders);
+    if (ca.file != NULL) {
+        (void)X509_STORE_load_file_ex(store, ca.file, libctx, NULL);
+    }
+    if (ca.folders != NULL) {
+        (void)X509_STORE_load_path(store, ca.folders);
     }
 }
 
