@@ -44,47 +44,7 @@ static void set_holds(struct anycast *all, struct anycast_address *one, bool hol
     one->holds = holds;
 }
 
-/* ---- ARP ---- */
-
-static bool is_hushed(const struct anycast *all, int ifindex)
-{
-    for (size_t i = 0; i < all->link_count; i++) {
-        if (all->links[i] == ifindex) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static void unhush_links(struct vip_net *net, bool only_deleted)
-{
-    struct anycast *all = &net->anycast;
-    for (size_t i = all->link_count; i-- > 0;) {
-        if (!only_deleted || machine_link(&net->machine, all->links[i]) == NULL) {
-            vip_net_unhush_link(net, all->links[i]);
-            all->links[i] = all->links[--all->link_count];
-        }
-    }
-}
-
-/* Covers the Ethernet interfaces that have an IPv4 address, including those that appear later. */
-static void hush_links(struct vip_net *net)
-{
-    struct anycast *all = &net->anycast;
-    unhush_links(net, true);
-    for (size_t i = 0; i < net->machine.address_count && all->link_count < GUARD_ARPS_MAX; i++) {
-        const struct netlink_address *own = &net->machine.addresses[i];
-        if (own->address.sa.sa_family != AF_INET || is_hushed(all, own->ifindex)) {
-            continue;
-        }
-        const struct netlink_link *link = machine_link(&net->machine, own->ifindex);
-        if (link != NULL && link->ethernet && vip_net_hush_link(net, own->ifindex, NULL) == RC_OK) {
-            all->links[all->link_count++] = own->ifindex;
-        }
-    }
-}
-
-static bool needs_hush(const struct anycast *all)
+bool anycast_needs_hush(const struct anycast *all)
 {
     for (size_t i = 0; i < all->count; i++) {
         const struct anycast_address *one = &all->addresses[i];
@@ -270,8 +230,8 @@ void anycast_run(struct vip_net *net, uint64_t now_ms)
         return;
     }
     bool lost = all->verify && verify(net, now_ms);
-    if (needs_hush(all)) {
-        hush_links(net);
+    if (anycast_needs_hush(all)) {
+        vip_net_hush_all(net);
     }
     size_t changes = 0;
     for (size_t i = 0; i < all->count; i++) {
@@ -284,9 +244,7 @@ void anycast_run(struct vip_net *net, uint64_t now_ms)
         }
         all->due_ms = MIN(all->due_ms, due_of(one));
     }
-    if (!needs_hush(all)) {
-        unhush_links(net, false);
-    }
+    vip_net_unhush_all(net);
     if ((lost || changes > 0) && net->ops.anycast_changed != NULL) {
         net->ops.anycast_changed(net->ctx);
     }
@@ -332,7 +290,7 @@ void anycast_set(struct vip_net *net, const struct anycast_request *requests, si
     all->due_ms = 0;
     anycast_run(net, now_ms);
     if (count == 0) {
-        unhush_links(net, false);
+        vip_net_unhush_all(net);
     }
 }
 
@@ -400,9 +358,9 @@ void anycast_close(struct vip_net *net)
             remove_route(net, one);
         }
     }
-    unhush_links(net, false);
     MEM_FREE(all->addresses);
     all->count = 0;
+    vip_net_unhush_all(net);
 }
 
 void anycast_disown(struct vip_net *net, struct anycast_legacy *legacy)
@@ -422,9 +380,12 @@ void anycast_disown(struct vip_net *net, struct anycast_legacy *legacy)
             set_holds(all, one, false);
         }
     }
+    if (legacy->count == 0 && vip_net_needs_hush(net)) {
+        return; /* the settings are for addresses that the next process does not adopt */
+    }
     for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
         struct vip_arp *arp = &net->arps[i];
-        if (is_hushed(all, arp->ifindex)) {
+        if (arp->is_for_all) {
             const struct guard_record record = {.op = GUARD_ARP_KEEP, .ifindex = arp->ifindex};
             legacy->arps[legacy->arp_count++] =
                 (struct guard_arp){arp->ifindex, arp->ignore, arp->announce};
@@ -432,12 +393,17 @@ void anycast_disown(struct vip_net *net, struct anycast_legacy *legacy)
             *arp = (struct vip_arp){0};
         }
     }
-    all->link_count = 0;
 }
 
 void anycast_adopt(struct vip_net *net, const struct anycast_legacy *legacy, uint64_t now_ms)
 {
     struct anycast *all = &net->anycast;
+    for (size_t i = 0; i < legacy->arp_count; i++) {
+        const struct guard_arp *from = &legacy->arps[i];
+        net->arps[i] = (struct vip_arp){from->ifindex, from->ignore, from->announce, .users = 1,
+                                        .is_for_all = true};
+    }
+    vip_net_hush_again(net);
     if (legacy->count == 0 || !find_loopback(net)) {
         return;
     }
@@ -452,13 +418,6 @@ void anycast_adopt(struct vip_net *net, const struct anycast_legacy *legacy, uin
         set_holds(all, &all->addresses[all->count], from->holds);
     }
     qsort(all->addresses, all->count, sizeof(*all->addresses), compare_addresses);
-    for (; all->link_count < legacy->arp_count; all->link_count++) {
-        const struct guard_arp *from = &legacy->arps[all->link_count];
-        all->links[all->link_count] = from->ifindex;
-        net->arps[all->link_count] =
-            (struct vip_arp){from->ifindex, from->ignore, from->announce, .users = 1};
-    }
     all->verify = true;
-    vip_net_hush_again(net);
     (void)anycast_tell_guard(net, NULL); /* a guard that is gone is replaced and told again */
 }

@@ -13,11 +13,20 @@
 
 enum { WILL_ENTRIES = (VIP_WILL_BYTES_MAX - BEAT_OVERHEAD) / CLAIM_ENTRY_BYTES };
 
+/* Several objects may name one address. Finds the one for which this node holds or keeps it. */
 static uint64_t key_of(const struct beat_thread *thread, const struct addr *address)
 {
     for (size_t i = 0; i < thread->place_count; i++) {
-        if (addr_compare(&thread->places[i].at.addr, address) == 0) {
-            return thread->places[i].key;
+        const struct beat_place *place = &thread->places[i];
+        struct claim_view view;
+        if (addr_compare(&place->at.addr, address) == 0 &&
+            claim_find(thread->core, place->key, &view) && view.holds) {
+            return place->key;
+        }
+    }
+    for (size_t i = 0; i < thread->forwarding_count; i++) {
+        if (addr_compare(&thread->forwardings[i].addr, address) == 0) {
+            return thread->forwardings[i].key;
         }
     }
     return 0;

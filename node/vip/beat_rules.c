@@ -48,7 +48,9 @@ static void add_node(struct beat_thread *thread, const struct beat_place *place,
     if (!beat_rules_reach(thread, place, row, &plan->nodes[at]) && !is_self) {
         return;
     }
-    plan->nodes[at].is_dead_end = !is_self && is_dead_end(row);
+    if (is_dead_end(row)) {
+        plan->nodes[at].role = row->state == SHARE_OLD_RELEASE ? STEER_OLD_RELEASE : STEER_DEAD_END;
+    }
     plan->self = is_self ? at : plan->self;
     layout->ids[plan->node_count++] = row->id;
     for (size_t bucket = 0; bucket <= STEER_REST; bucket++) {
@@ -68,7 +70,7 @@ static void lay_out(struct beat_thread *thread, const struct beat_place *place,
     *layout = (struct layout){.plan = {.address = place->at.addr,
                                        .ifindex = place->at.ifindex,
                                        .spread = table->spread,
-                                       .flow_idle_ms = place->offer.flow_idle_ms}};
+                                       .udp_routes = place->offer.udp_routes}};
     for (size_t bucket = 0; bucket <= STEER_REST; bucket++) {
         plan->buckets[bucket].owner = STEER_NODES_MAX;
     }
@@ -140,8 +142,11 @@ void beat_rules_probe(struct beat_thread *thread, const struct beat_place *place
             targets |= UINT32_C(1) << i;
         }
     }
-    if (targets == 0 ||
-        steer_probe(&thread->steers, &layout.plan, targets, verdicts, NULL) != RC_OK) {
+    if (targets == 0) {
+        return;
+    }
+    if (steer_probe(&thread->steers, &layout.plan, targets, verdicts, NULL) != RC_OK) {
+        share_probes_missed(share, thread->now_ms);
         return;
     }
     for (size_t i = 0; i < layout.plan.node_count; i++) {

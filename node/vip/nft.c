@@ -15,7 +15,7 @@
 
 enum {
     MESSAGE_BYTES_MAX = 32 << 10,    /* the elements of a map need half of it */
-    TRANSACTION_BYTES_MAX = 1 << 20, /* the largest plan needs a third of it */
+    TRANSACTION_BYTES_MAX = 1 << 20, /* the largest plan needs half of it */
     ANSWER_BYTES = 8192,
     KEY_INTEGER = 4,
 };

@@ -71,8 +71,8 @@ void nft_load_destination(struct nft *nft);
 void nft_load_ip(struct nft *nft, const struct addr *address);
 /* One byte. The rule ends if the packet has no socket for which the key is defined. */
 void nft_load_socket(struct nft *nft, enum nft_socket_keys key);
-/* Replaces the loaded value with its hash. */
-void nft_hash(struct nft *nft, uint32_t seed, uint32_t modulus);
+/* Replaces the loaded value with its hash, plus the offset. */
+void nft_hash(struct nft *nft, uint32_t seed, uint32_t modulus, uint32_t offset);
 
 /* Compares with a number of len bytes in network order. */
 void nft_compare(struct nft *nft, enum nft_cmp_ops op, uint32_t number, size_t len);

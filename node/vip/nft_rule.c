@@ -103,7 +103,7 @@ void nft_load_socket(struct nft *nft, enum nft_socket_keys key)
     nftnl_expr_set_u32(expr, NFTNL_EXPR_SOCKET_DREG, produce(nft, 1));
 }
 
-void nft_hash(struct nft *nft, uint32_t seed, uint32_t modulus)
+void nft_hash(struct nft *nft, uint32_t seed, uint32_t modulus, uint32_t offset)
 {
     struct nftnl_expr *expr = add(nft, "hash");
     nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_TYPE, NFT_HASH_JENKINS);
@@ -112,6 +112,7 @@ void nft_hash(struct nft *nft, uint32_t seed, uint32_t modulus)
     nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_DREG, produce(nft, 4));
     nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_SEED, seed);
     nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_MODULUS, modulus);
+    nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_OFFSET, offset);
 }
 
 /* ---- matches ---- */

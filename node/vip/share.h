@@ -30,7 +30,7 @@ struct share_offer {
     uint32_t weight; /* 0: it wants no new connections */
     struct addr addr;
     uint64_t shards;
-    uint32_t flow_idle_ms; /* the longest silence of a UDP flow */
+    struct steer_udp_routes udp_routes;
     struct steer_spread spread;
     uint32_t required_ports; /* the first ones, without which a node gets no share */
 };
@@ -54,11 +54,12 @@ struct share_local {
 /* The holder's knowledge of a row. */
 struct share_peer {
     uint64_t id;
-    uint64_t heard_ms;  /* when it last confirmed the current table */
-    uint64_t pause_ms;  /* reports until then may have been sent before it announced a pause */
-    uint64_t open_ms;   /* when it last listened on all spread ports */
-    uint64_t probed_ms; /* since when probes have had the chance to succeed */
-    uint64_t passed_ms; /* when its state was last other than SHARE_NO_PASSING */
+    uint64_t heard_ms;      /* when it last confirmed the current table */
+    uint64_t pause_ms;      /* reports until then may have been sent before it announced a pause */
+    uint64_t open_ms;       /* when it last listened on all spread ports */
+    uint64_t probed_ms;     /* since when probes have had the chance to succeed */
+    uint64_t passed_ms;     /* when its state was last other than SHARE_NO_PASSING */
+    uint64_t failed_probes; /* since then */
     struct bucket_set passed; /* ports, by the last probe */
     struct bucket_set failed;
     struct share_report report;
@@ -126,6 +127,8 @@ void share_take_report(struct sharing *share, uint64_t from, const struct share_
 /* The verdict is about table.ports. */
 void share_probed(struct sharing *share, uint64_t id, const struct steer_verdict *verdict,
                   uint64_t now_ms);
+/* Probes could not be sent, so missing answers prove nothing for a while. */
+void share_probes_missed(struct sharing *share, uint64_t now_ms);
 void share_remove_node(struct sharing *share, uint64_t id, uint64_t now_ms);
 /* Sends the table again to the rows that are late. */
 void share_poll(struct sharing *share, uint64_t now_ms);

@@ -13,6 +13,9 @@
 enum {
     OUTAGE_MS = 30000,   /* of all paths together, which open connections can survive */
     KEEPER_MIN_MS = 700, /* a shorter freeze cuts no connection, as with a holder */
+    /* Nodes are probed in turns, so a failure of all paths shows up to two cycles later for some.
+     */
+    KEEPER_FAILED_PROBES = 3,
 };
 
 static void publish(struct sharing *share, struct share_table *next, uint64_t now_ms)
@@ -187,7 +190,15 @@ void share_probed(struct sharing *share, uint64_t id, const struct steer_verdict
                share_ports_cover(&next, &peer->report.open)) {
         row->state = SHARE_ACTIVE;
     }
+    peer->failed_probes += row->state == SHARE_NO_PASSING;
     publish(share, &next, now_ms);
+}
+
+void share_probes_missed(struct sharing *share, uint64_t now_ms)
+{
+    for (size_t i = 0; i < SHARE_ROWS_MAX; i++) {
+        share->peers[i].probed_ms = now_ms;
+    }
 }
 
 void share_poll(struct sharing *share, uint64_t now_ms)
@@ -244,11 +255,14 @@ static void follow_report(const struct sharing *share, struct share_row *row,
     bucket_set_merge(&row->keeps, &peer->report.used);
     if (row->state != SHARE_NO_PASSING) {
         peer->passed_ms = now_ms;
+        peer->failed_probes = 0;
         return;
     }
     row->owns = (struct bucket_set){0};
     /* It swallows the packets of other keepers too, unless this node's own link is at fault. */
-    if (now_ms >= MIN(share->alone_ms + STEER_PROBE_VALID_MS, peer->passed_ms + OUTAGE_MS)) {
+    bool do_others_work = peer->failed_probes >= KEEPER_FAILED_PROBES &&
+                          now_ms >= share->alone_ms + STEER_PROBE_VALID_MS;
+    if (do_others_work || now_ms >= peer->passed_ms + OUTAGE_MS) {
         row->keeps = row->owns;
     }
 }
@@ -384,7 +398,9 @@ void share_tick(struct sharing *share, uint64_t now_ms)
     uint64_t late_ms = now_ms - MIN(now_ms, share->tick_ms + share_interval_ms(share));
     for (size_t i = 0; i < SHARE_ROWS_MAX; i++) {
         share->peers[i].heard_ms = MIN(share->peers[i].heard_ms + late_ms, now_ms);
-        share->peers[i].probed_ms = late_ms > KEEPER_MIN_MS ? now_ms : share->peers[i].probed_ms;
+    }
+    if (late_ms > KEEPER_MIN_MS || !local->has_rules) {
+        share_probes_missed(share, now_ms);
     }
     share->tick_ms = now_ms;
     share->alone_ms = has_working_path(share) ? share->alone_ms : now_ms;

@@ -62,7 +62,8 @@ static int open_sockets(struct steers *steers, sa_family_t family, struct addr *
 static int check_plan(const struct steer_plan *plan, struct err_info *err)
 {
     bool is_valid = plan->node_count <= STEER_NODES_MAX && plan->self < plan->node_count &&
-                    plan->spread.port_count <= STEER_PORTS_MAX;
+                    plan->spread.port_count <= STEER_PORTS_MAX &&
+                    plan->udp_routes.count <= STEER_PORTS_MAX;
     for (size_t i = 0; is_valid && i <= STEER_REST; i++) {
         is_valid = plan->buckets[i].owner < plan->node_count &&
                    (uint64_t)plan->buckets[i].keepers >> plan->node_count == 0;
@@ -78,22 +79,30 @@ static int check_plan(const struct steer_plan *plan, struct err_info *err)
     return RC_OK;
 }
 
+static uint64_t mix_port(uint64_t digest, struct steer_port port)
+{
+    return hash_mix64(digest ^
+                      ((uint64_t)port.more << 24 | (uint64_t)port.number << 8 | port.protocol));
+}
+
 /* Field by field, because padding may differ between equal plans. */
 static uint64_t digest_of(const struct steer_plan *plan)
 {
     const uint64_t head[] = {(uint64_t)plan->ifindex, plan->spread.seed, plan->spread.port_count,
-                             plan->node_count,        plan->self,        plan->flow_idle_ms};
+                             plan->node_count,        plan->self,        plan->udp_routes.count};
     uint64_t digest = hash_sip64(0, 0, head, sizeof(head));
     for (size_t i = 0; i < plan->spread.port_count; i++) {
-        const struct steer_port *port = &plan->spread.ports[i];
-        digest = hash_mix64(
-            digest ^ ((uint64_t)port->more << 24 | (uint64_t)port->number << 8 | port->protocol));
+        digest = mix_port(digest, plan->spread.ports[i]);
+    }
+    for (size_t i = 0; i < plan->udp_routes.count; i++) {
+        const struct steer_udp_route *route = &plan->udp_routes.list[i];
+        digest = hash_mix64(mix_port(digest, route->port) ^
+                            ((uint64_t)route->idle_ms << 8 | route->group));
     }
     for (size_t i = 0; i < plan->node_count; i++) {
         const struct steer_node *node = &plan->nodes[i];
         const struct cidr ip = cidr_of_addr(&node->addr);
-        digest =
-            hash_sip64(digest, (uint64_t)node->ifindex << 1 | node->is_dead_end, ip.addr, ip.len);
+        digest = hash_sip64(digest, (uint64_t)node->ifindex << 2 | node->role, ip.addr, ip.len);
     }
     for (size_t i = 0; i <= STEER_REST; i++) {
         const struct steer_bucket *bucket = &plan->buckets[i];

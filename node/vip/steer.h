@@ -24,6 +24,7 @@ enum {
     STEER_REST = STEER_BUCKETS, /* one more bucket, for TCP on the ports that are not spread */
     STEER_FDS = 3,
     STEER_FLOW_IDLE_MS = 30000,
+    STEER_FLOW_GROUPS = 16,
 };
 
 struct steer_port {
@@ -45,10 +46,27 @@ struct steer_spread {
     struct steer_port ports[STEER_PORTS_MAX];
 };
 
+/* The ports of UdpRoutes. The first entry that has a port applies to it. */
+struct steer_udp_routes {
+    uint32_t count;
+    struct steer_udp_route {
+        struct steer_port port;
+        uint8_t group;    /* 1 to STEER_FLOW_GROUPS; each group has its own room for flows */
+        uint32_t idle_ms; /* a silent flow stays this long, at least STEER_FLOW_IDLE_MS */
+    } list[STEER_PORTS_MAX];
+};
+
+/* Whether a node passes packets on. Those that do not must come last. */
+enum steer_role {
+    STEER_PASSES = 0,
+    STEER_DEAD_END,    /* it has no rules, or outdated ones */
+    STEER_OLD_RELEASE, /* a dead end that is known to run release 0.4 */
+};
+
 struct steer_node {
     struct addr addr; /* of the virtual address's family, and reached without a gateway */
     int ifindex;      /* the local interface that leads there, or 0 to follow the routes */
-    bool is_dead_end; /* it has no rules (release 0.4), so it must come last */
+    enum steer_role role;
 };
 
 struct steer_bucket {
@@ -60,7 +78,7 @@ struct steer_plan {
     struct addr address;
     int ifindex; /* only connections that arrive on this interface are spread */
     struct steer_spread spread;
-    uint32_t flow_idle_ms; /* a silent UDP flow stays this long, at least STEER_FLOW_IDLE_MS */
+    struct steer_udp_routes udp_routes;
     struct steer_node nodes[STEER_NODES_MAX]; /* in an order on which all nodes agree */
     uint8_t node_count;
     uint8_t self; /* this node's index; only probes need its address */

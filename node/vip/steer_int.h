@@ -21,10 +21,12 @@ enum {
     STAGE_COPY_MIN = 152,
     STAGE_RETURNED = 144, /* no keeper knows it */
     STAGE_MIN = 136,
+    STAGE_OLD_RELEASE = 1, /* release 0.4 does not send back a packet that has one hop left */
 };
 
 enum { STEER_FD_NETLINK, STEER_FD_MARKER4, STEER_FD_MARKER6 };
 
+/* Its keys, modulo STEER_BUCKETS, are the buckets that have flows. */
 #define STEER_UDP_BUCKETS "udp_buckets"
 
 /* marker is the address of a transparent listener. commits counts those of this table. */

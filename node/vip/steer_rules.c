@@ -18,6 +18,7 @@ enum {
     PRIORITY = -350, /* after reassembly, and before connection tracking */
     HANDSHAKE_MS = 5000,
     FLOWS_MAX = 1 << 18,
+    GROUP_FLOWS_MAX = 1 << 16,
     ICMP_HEADER_LEN = 8,
     SAME_STAGE = 0,
     MAP_NAME_MAX = 16,
@@ -86,7 +87,7 @@ static void load_flow(struct nft *nft)
 }
 
 /* steer_bucket_of computes the same. */
-static void load_bucket(const struct builder *builder, bool is_error)
+static void load_bucket(const struct builder *builder, bool is_error, uint32_t offset)
 {
     struct nft *nft = builder->nft;
     if (is_error) {
@@ -96,7 +97,15 @@ static void load_bucket(const struct builder *builder, bool is_error)
         nft_load_source(nft);
         nft_load_transport(nft, 0, 2);
     }
-    nft_hash(nft, builder->plan->spread.seed, STEER_BUCKETS);
+    nft_hash(nft, builder->plan->spread.seed, STEER_BUCKETS, offset);
+}
+
+static void match_port(struct nft *nft, struct steer_port port)
+{
+    nft_compare(nft, port.more != 0 ? NFT_CMP_GTE : NFT_CMP_EQ, port.number, 2);
+    if (port.more != 0) {
+        nft_compare(nft, NFT_CMP_LTE, (uint32_t)port.number + port.more, 2);
+    }
 }
 
 static void protocol_rule(struct nft *nft, const char *chain, uint8_t protocol)
@@ -115,6 +124,16 @@ static void client_rule(struct nft *nft, const char *chain)
 {
     nft_rule(nft, chain);
     nft_match_hop_limit(nft, NFT_RANGE_NEQ, STAGE_MIN, STAGE_OWNER);
+}
+
+/*
+ * Nodes never copy UDP, so such a datagram comes from a client, or its search has run out of hops.
+ * It returns to the owner, because a keeper must not start a flow.
+ */
+static void stray_datagram_rule(struct nft *nft, const char *chain)
+{
+    protocol_rule(nft, chain, IPPROTO_UDP);
+    nft_match_hop_limit(nft, NFT_RANGE_EQ, STAGE_RETURNED + 1, STAGE_COPY_MAX);
 }
 
 static void verdict_rule(struct nft *nft, const char *chain, int verdict, const char *target)
@@ -145,29 +164,89 @@ static bool has_buckets(const struct steer_plan *plan)
     return found;
 }
 
+static void add_flow_set(struct nft *nft, const char *name, uint32_t size_max)
+{
+    uint32_t type =
+        (nft->address_key << NFT_KEY_BITS | NFT_KEY_PORT) << NFT_KEY_BITS | NFT_KEY_PORT;
+    nft_dynamic_set(nft, name, type, nft->ip->address_len + 8, size_max);
+}
+
+/* Creates a set of UDP flows, whose datagrams the chain `own_flow` delivers. */
+static void add_udp_set(const struct builder *builder, const char *name, uint32_t size_max)
+{
+    struct nft *nft = builder->nft;
+    add_flow_set(nft, name, size_max);
+    if (!has_buckets(builder->plan)) { /* other nodes have taken its flows, and keep them */
+        nft_flush_set(nft, name);
+    }
+    protocol_rule(nft, "own_flow", IPPROTO_UDP);
+    load_flow(nft);
+    nft_match_set(nft, name);
+    nft_verdict(nft, NFT_GOTO, "deliver");
+}
+
+static void remember_flow(const struct builder *builder, const char *set, uint32_t idle_ms)
+{
+    uint32_t seconds = (MAX(idle_ms, (uint32_t)STEER_FLOW_IDLE_MS) + 999) / 1000;
+    load_flow(builder->nft);
+    nft_update_set(builder->nft, set, seconds * UINT64_C(1000));
+    /* An update also shortens a timeout, so each timeout has its own keys. */
+    load_bucket(builder, false, seconds * STEER_BUCKETS);
+    nft_update_set(builder->nft, STEER_UDP_BUCKETS, seconds * UINT64_C(1000));
+}
+
+static void udp_port_rule(struct nft *nft, const char *chain, struct steer_port port)
+{
+    protocol_rule(nft, chain, IPPROTO_UDP);
+    nft_load_transport(nft, 2, 2);
+    match_port(nft, port);
+}
+
+/*
+ * A flow is in the common set for a short time, and in the set of its group for its route's time.
+ * Either is enough. Group 0 has the ports without a route.
+ */
+static void add_udp_rules(const struct builder *builder)
+{
+    struct nft *nft = builder->nft;
+    const struct steer_udp_routes *routes = &builder->plan->udp_routes;
+    bool has_set[UINT8_MAX + 1] = {0};
+    nft_dynamic_set(nft, STEER_UDP_BUCKETS, NFT_KEY_NUMBER, 4, 2 * STEER_PORTS_MAX * STEER_BUCKETS);
+    nft_chain(nft, "own_flow");
+    add_udp_set(builder, "flows", FLOWS_MAX);
+    add_udp_set(builder, "flows_0", GROUP_FLOWS_MAX);
+    protocol_rule(nft, "deliver", IPPROTO_TCP);
+    nft_verdict(nft, NF_ACCEPT, NULL);
+    protocol_rule(nft, "deliver", IPPROTO_UDP);
+    remember_flow(builder, "flows", STEER_FLOW_IDLE_MS);
+    for (size_t i = 0; i < routes->count; i++) {
+        const struct steer_udp_route *route = &routes->list[i];
+        char set[MAP_NAME_MAX];
+        (void)snprintf(set, sizeof(set), "flows_%u", route->group);
+        if (!has_set[route->group]) {
+            has_set[route->group] = true;
+            add_udp_set(builder, set, GROUP_FLOWS_MAX);
+        }
+        udp_port_rule(nft, "deliver", route->port);
+        remember_flow(builder, set, route->idle_ms);
+        udp_port_rule(nft, "deliver", route->port); /* also if the set is full */
+        nft_verdict(nft, NF_ACCEPT, NULL);
+    }
+    protocol_rule(nft, "deliver", IPPROTO_UDP);
+    remember_flow(builder, "flows_0", STEER_FLOW_IDLE_MS);
+}
+
 static void add_local_chains(const struct builder *builder)
 {
     struct nft *nft = builder->nft;
-    uint32_t type =
-        (nft->address_key << NFT_KEY_BITS | NFT_KEY_PORT) << NFT_KEY_BITS | NFT_KEY_PORT;
     nft_chain(nft, "deliver");
     if (builder->plan->spread.port_count > 0) {
-        uint64_t idle_ms = MAX(builder->plan->flow_idle_ms, (uint64_t)STEER_FLOW_IDLE_MS);
-        nft_dynamic_set(nft, "flows", type, nft->ip->address_len + 8, FLOWS_MAX);
-        nft_dynamic_set(nft, STEER_UDP_BUCKETS, NFT_KEY_NUMBER, 4, 4 * STEER_BUCKETS);
-        if (!has_buckets(builder->plan)) { /* other nodes have taken its flows, and keep them */
-            nft_flush_set(nft, "flows");
-        }
-        protocol_rule(nft, "deliver", IPPROTO_UDP);
-        load_bucket(builder, false);
-        nft_update_set(nft, STEER_UDP_BUCKETS, idle_ms);
-        load_flow(nft);
-        nft_update_set(nft, "flows", idle_ms);
+        add_udp_rules(builder);
     }
     verdict_rule(nft, "deliver", NF_ACCEPT, NULL);
 
     /* A handshake with a SYN cookie has no socket, and should not depend on the keepers. */
-    nft_dynamic_set(nft, "handshakes", type, nft->ip->address_len + 8, FLOWS_MAX);
+    add_flow_set(nft, "handshakes", FLOWS_MAX);
     nft_chain(nft, "handshake");
     nft_rule(nft, "handshake");
     nft_match_syn(nft);
@@ -227,10 +306,18 @@ static void add_hop_chain(const struct builder *builder, const struct hop *hop)
     struct nft *nft = builder->nft;
     const char *chain = hop->verdict.chain;
     const struct steer_node *node = &builder->plan->nodes[hop->node];
-    /* Release 0.4 does not send back a packet that has one hop left. */
-    uint8_t stage = node->is_dead_end ? 1 : stages[hop->step];
-    bool is_final = node->is_dead_end || hop->step == STEP_RETURN;
+    uint8_t stage = stages[hop->step];
+    if (node->role != STEER_PASSES) {
+        stage = node->role == STEER_OLD_RELEASE ? STAGE_OLD_RELEASE : STAGE_RETURNED;
+    }
+    bool is_final = node->role != STEER_PASSES || hop->step == STEP_RETURN;
     nft_chain(nft, chain);
+    if (stage == STAGE_OWNER) {
+        stray_datagram_rule(nft, chain);
+        send_to(nft, node, STAGE_RETURNED, NF_DROP);
+    }
+    protocol_rule(nft, chain, IPPROTO_UDP);
+    send_to(nft, node, stage, NF_DROP);
     if (is_final) {
         stage_rule(nft, chain, STAGE_COPY_MIN, STAGE_COPY_MAX);
         nft_verdict(nft, NFT_GOTO, "last");
@@ -239,8 +326,6 @@ static void add_hop_chain(const struct builder *builder, const struct hop *hop)
         verdict_rule(nft, chain, NFT_JUMP, "handshake");
     }
     unknown_rule(builder, chain);
-    send_to(nft, node, stage, NF_DROP);
-    protocol_rule(nft, chain, IPPROTO_UDP);
     send_to(nft, node, stage, NF_DROP);
     if (is_final) {
         verdict_rule(nft, chain, NF_ACCEPT, NULL);
@@ -281,7 +366,7 @@ static void take_step(const struct builder *builder, const struct traffic *traff
 {
     if (traffic->is_spread) {
         char name[MAP_NAME_MAX];
-        load_bucket(builder, traffic->is_error);
+        load_bucket(builder, traffic->is_error, 0);
         nft_verdict_map(builder->nft, map_name(builder, step, name));
     } else {
         const struct hop hop = find_hop(builder->plan, STEER_REST, step);
@@ -322,11 +407,7 @@ static void add_rest_chain(const struct builder *builder, const struct traffic *
             nft_match_protocol(nft, spread->ports[i].protocol);
             nft_load_transport(nft, 2, 2);
         }
-        const struct steer_port *port = &spread->ports[i];
-        nft_compare(nft, port->more != 0 ? NFT_CMP_GTE : NFT_CMP_EQ, port->number, 2);
-        if (port->more != 0) {
-            nft_compare(nft, NFT_CMP_LTE, (uint32_t)port->number + port->more, 2);
-        }
+        match_port(nft, spread->ports[i]);
         nft_verdict(nft, NFT_RETURN, NULL);
     }
     if (!traffic->is_error) {
@@ -374,12 +455,14 @@ static void add_classify_chain(const struct builder *builder)
     nft_match_interface(nft, NFT_CMP_NEQ, builder->plan->ifindex);
     nft_verdict(nft, NF_ACCEPT, NULL);
     protocol_rule(nft, traffic.chain, IPPROTO_UDP);
-    load_flow(nft);
-    nft_match_set(nft, "flows");
-    nft_verdict(nft, NFT_GOTO, "deliver");
+    nft_verdict(nft, NFT_JUMP, "own_flow");
     client_rule(nft, traffic.chain);
     nft_match_interface(nft, NFT_CMP_EQ, builder->plan->ifindex);
     take_step(builder, &traffic, STEP_OWNER);
+    stray_datagram_rule(nft, traffic.chain);
+    take_step(builder, &traffic, STEP_OWNER);
+    stray_datagram_rule(nft, traffic.chain);
+    nft_verdict(nft, NFT_GOTO, "deliver");
     add_stage_rules(builder, &traffic);
 }
 
@@ -405,6 +488,10 @@ void steer_add_rules(struct nft *nft, const struct steer_plan *plan, const struc
     nft_verdict(nft, NF_ACCEPT, NULL);
     if (plan->spread.port_count > 0) {
         steer_add_probe_rules(nft, plan, probe_secret);
+    }
+    if (plan->nodes[plan->self].role == STEER_OLD_RELEASE) { /* it has just been upgraded */
+        stage_rule(nft, "address", STAGE_OLD_RELEASE, STAGE_OLD_RELEASE);
+        nft_verdict(nft, NF_ACCEPT, NULL);
     }
     verdict_rule(nft, "address", NFT_JUMP, "classify");
     verdict_rule(nft, "address", NF_DROP, NULL);

@@ -8,8 +8,6 @@
 
 #include <string.h>
 
-enum { ARP_IGNORE_HOST = 3, ARP_ANNOUNCE_BEST = 2 }; /* Linux, networking/ip-sysctl */
-
 struct vip_held *vip_net_find(const struct vip_net *net, const struct addr *address)
 {
     for (size_t i = 0; i < net->held_count; i++) {
@@ -170,116 +168,6 @@ int vip_net_take_off(struct vip_net *net, const struct addr *address, int ifinde
 
 /* ---- quiet ones ---- */
 
-static struct vip_arp *find_arp(struct vip_net *net, int ifindex)
-{
-    for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
-        if (net->arps[i].ifindex == ifindex) {
-            return &net->arps[i];
-        }
-    }
-    return NULL;
-}
-
-static bool ignores_host_scope(uint32_t arp_ignore)
-{
-    return arp_ignore != 0 && arp_ignore != 4;
-}
-
-static int hush(struct vip_net *net, const struct vip_arp *arp, struct err_info *err)
-{
-    bool hushed = ignores_host_scope(arp->ignore);
-    struct guard_record record = {
-        .op = GUARD_ARP, .ifindex = arp->ifindex, .ignore = arp->ignore, .announce = arp->announce};
-    int rc = vip_net_tell(net, &record, err);
-    return rc != RC_OK ? rc
-                       : netlink_set_arp(&net->machine.netlink, arp->ifindex,
-                                         hushed ? arp->ignore : ARP_IGNORE_HOST,
-                                         MAX(arp->announce, (uint32_t)ARP_ANNOUNCE_BEST), err);
-}
-
-void vip_net_hush_again(struct vip_net *net)
-{
-    for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
-        if (net->arps[i].ifindex != 0) {
-            (void)hush(net, &net->arps[i], NULL); /* the link may be gone */
-        }
-    }
-}
-
-struct hush_check {
-    struct vip_net *net;
-    bool is_changed;
-};
-
-static void check_hush(void *arg, const struct netlink_link *link)
-{
-    struct hush_check *check = arg;
-    if (find_arp(check->net, link->link.ifindex) != NULL &&
-        (!ignores_host_scope(link->arp_ignore) || link->arp_announce < ARP_ANNOUNCE_BEST)) {
-        check->is_changed = true;
-    }
-}
-
-/* The kernel sends no notification for these settings, but one for each write by netlink. */
-void vip_net_repair_hush(struct vip_net *net, uint64_t now_ms)
-{
-    enum { REPAIR_MS = 1000 };
-    if (now_ms < net->arp_due_ms) {
-        return;
-    }
-    net->arp_due_ms = now_ms + REPAIR_MS;
-    bool has_links = false;
-    for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
-        has_links |= net->arps[i].ifindex != 0;
-    }
-    struct hush_check check = {.net = net};
-    if (has_links && netlink_each_link(&net->machine.netlink, check_hush, &check, NULL) == RC_OK &&
-        check.is_changed) {
-        vip_net_hush_again(net);
-    }
-}
-
-/*
- * Let the link not answer ARP for addresses of host scope, nor name them as sender. A setting of
- * the administrator that already does so stays. IPv6 needs nothing: it answers for the link's own
- * addresses only.
- */
-int vip_net_hush_link(struct vip_net *net, int ifindex, struct err_info *err)
-{
-    struct vip_arp *arp = find_arp(net, ifindex);
-    if (arp != NULL) {
-        arp->users++;
-        return RC_OK;
-    }
-    arp = find_arp(net, 0);
-    const struct netlink_link *link = machine_link(&net->machine, ifindex);
-    if (arp == NULL || link == NULL) {
-        return err_set(err, RC_IO, "no room for another link with quiet addresses");
-    }
-    const struct vip_arp saved = {
-        .ifindex = ifindex, .ignore = link->arp_ignore, .announce = link->arp_announce, .users = 1};
-    int rc = hush(net, &saved, err);
-    if (rc == RC_OK) {
-        *arp = saved;
-    }
-    return rc;
-}
-
-void vip_net_unhush_link(struct vip_net *net, int ifindex)
-{
-    struct vip_arp *arp = find_arp(net, ifindex);
-    struct err_info ignored;
-    if (arp == NULL || --arp->users > 0) {
-        return;
-    }
-    /* A link that is gone has no settings. */
-    (void)netlink_set_arp(&net->machine.netlink, ifindex, arp->ignore, arp->announce, &ignored);
-    struct guard_record record = {.op = GUARD_ARP_KEEP, .ifindex = ifindex};
-    (void)vip_net_tell(net, &record, &ignored); /* setting it twice is harmless */
-    arp->ifindex = 0;
-    net->machine.stale = true; /* it still lists the changed settings */
-}
-
 static const struct netlink_link *loopback(struct vip_net *net, struct err_info *err)
 {
     if (machine_refresh(&net->machine, err) != RC_OK) {
@@ -317,6 +205,9 @@ int vip_net_quiet(struct vip_net *net, const struct addr *address, struct err_in
     if (rc != RC_OK) {
         return rc;
     }
+    if (v4) {
+        vip_net_hush_all(net);
+    }
     rc = vip_net_put_on(net, address, lo_ifindex, true, err);
     if (rc == RC_OK) {
         rc = vip_net_take_off(net, address, held->ifindex, err);
@@ -327,6 +218,7 @@ int vip_net_quiet(struct vip_net *net, const struct addr *address, struct err_in
     if (rc != RC_OK && rc != RC_NOT_FOUND) {
         if (v4) {
             vip_net_unhush_link(net, held->ifindex);
+            vip_net_unhush_all(net);
         }
         return RC_IO;
     }
@@ -346,6 +238,7 @@ static int unquiet(struct vip_net *net, struct vip_held *held, struct err_info *
         held->quiet = false;
         if (held->address.sa.sa_family == AF_INET) {
             vip_net_unhush_link(net, held->ifindex);
+            vip_net_unhush_all(net);
         }
     }
     return rc;
@@ -478,7 +371,7 @@ void vip_net_disown_quiet(struct vip_net *net, const struct addr *address,
     if (held == NULL || !held->quiet || lo == NULL) {
         return;
     }
-    const struct vip_arp *arp = find_arp(net, held->ifindex);
+    const struct vip_arp *arp = vip_net_find_arp(net, held->ifindex);
     ret_link->ifindex = held->ifindex;
     if (arp != NULL && address->sa.sa_family == AF_INET) {
         const struct guard_record record = {.op = GUARD_ARP_KEEP, .ifindex = arp->ifindex};
@@ -502,7 +395,7 @@ void vip_net_adopt_quiet(struct vip_net *net, const struct addr *address,
     net->check_held = true;
     /* A guard that is gone is replaced and told again. */
     (void)tell_address(net, GUARD_HOLD, address, lo->link.ifindex, NULL);
-    struct vip_arp *arp = find_arp(net, link->ifindex);
+    struct vip_arp *arp = vip_net_find_arp(net, link->ifindex);
     if (address->sa.sa_family != AF_INET) {
         return;
     }
@@ -510,10 +403,11 @@ void vip_net_adopt_quiet(struct vip_net *net, const struct addr *address,
         arp->users++;
         return;
     }
-    arp = find_arp(net, 0);
+    arp = vip_net_find_arp(net, 0);
     if (arp != NULL) {
         *arp = (struct vip_arp){link->ifindex, link->arp_ignore, link->arp_announce, .users = 1};
-        (void)hush(net, arp, NULL);
+        vip_net_hush_again(net);
+        vip_net_hush_all(net);
     }
 }
 

@@ -48,7 +48,8 @@ struct vip_arp {
     int ifindex; /* 0: free */
     uint32_t ignore;
     uint32_t announce;
-    uint32_t users; /* quiet addresses */
+    uint32_t users;  /* quiet addresses */
+    bool is_for_all; /* vip_net_hush_all counts as one more user */
 };
 
 enum { ARP_CANARIES_MAX = 16 }; /* the least recently used one is replaced */
@@ -77,8 +78,6 @@ struct anycast {
     struct anycast_address *addresses; /* in ascending order */
     size_t count;
     size_t held;
-    int links[GUARD_ARPS_MAX]; /* the interfaces whose ARP settings are changed for them */
-    size_t link_count;
     int loopback;
     bool verify; /* another program may have removed an address */
     uint64_t due_ms;
@@ -136,13 +135,6 @@ int vip_net_put_on(struct vip_net *net, const struct addr *address, int ifindex,
                    struct err_info *err);
 int vip_net_take_off(struct vip_net *net, const struct addr *address, int ifindex,
                      struct err_info *err);
-/* Stop and resume ARP on a link for addresses of host scope. Calls are counted. */
-int vip_net_hush_link(struct vip_net *net, int ifindex, struct err_info *err);
-void vip_net_unhush_link(struct vip_net *net, int ifindex);
-/* Applies the settings of all such links again. */
-void vip_net_hush_again(struct vip_net *net);
-/* Applies them again where another program has changed them. */
-void vip_net_repair_hush(struct vip_net *net, uint64_t now_ms);
 /* After a stall: first hear what others have claimed, then announce what is still ours. */
 void vip_net_mind_stall(struct vip_net *net, uint64_t now_ms);
 void vip_net_send_announcements(struct vip_net *net, uint64_t now_ms);
@@ -151,6 +143,24 @@ uint64_t vip_net_announce_due(const struct vip_net *net);
 void vip_net_check_held(struct vip_net *net);
 /* Everything that the guard must know, to a new one. */
 MUST_CHECK int vip_net_tell_all(struct vip_net *net, struct err_info *err);
+
+/* ---- vip_net_hush.c ---- */
+
+/* Index 0 finds a free entry. Returns NULL if there is none. */
+struct vip_arp *vip_net_find_arp(struct vip_net *net, int ifindex);
+/* Stop and resume ARP on a link for addresses of host scope. Calls are counted. */
+int vip_net_hush_link(struct vip_net *net, int ifindex, struct err_info *err);
+void vip_net_unhush_link(struct vip_net *net, int ifindex);
+/* Applies the settings of all such links again. */
+void vip_net_hush_again(struct vip_net *net);
+/* Applies them again where another program has changed them. */
+void vip_net_repair_hush(struct vip_net *net, uint64_t now_ms);
+/* Whether there is a quiet or an anycast IPv4 address. */
+bool vip_net_needs_hush(const struct vip_net *net);
+/* Covers the Ethernet interfaces that have an IPv4 address. Calls are not counted. */
+void vip_net_hush_all(struct vip_net *net);
+/* Undoes that, unless an address still needs it. */
+void vip_net_unhush_all(struct vip_net *net);
 
 /* ---- vip_net_probe.c ---- */
 
@@ -177,6 +187,7 @@ bool arp_proxy_answered(struct vip_net *net, int ifindex, const struct neigh_sai
 void anycast_run(struct vip_net *net, uint64_t now_ms);
 uint64_t anycast_due(const struct vip_net *net);
 void anycast_note(struct vip_net *net, const struct netlink_change *change);
+bool anycast_needs_hush(const struct anycast *all);
 bool anycast_holds(const struct vip_net *net, const struct addr *address, int ifindex);
 /* Removes the route of a withdrawn address now. */
 void anycast_end_linger(struct vip_net *net, const struct addr *address);

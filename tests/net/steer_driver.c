@@ -40,6 +40,7 @@ static void read_plan(void)
     plan.node_count = (uint8_t)read_number();
     for (size_t i = 0; i < plan.node_count; i++) {
         plan.nodes[i] = (struct steer_node){.addr = read_ip(), .ifindex = plan.ifindex};
+        plan.nodes[i].role = (enum steer_role)read_number();
     }
     plan.spread.port_count = read_number();
     for (size_t i = 0; i < plan.spread.port_count; i++) {
@@ -57,6 +58,12 @@ static int run_command(struct err_info *err)
     int rc;
     if (strcmp(word, "apply") == 0) {
         read_plan();
+        rc = steer_apply(&steers, &plan, err);
+    } else if (strcmp(word, "route") == 0) {
+        struct steer_udp_route *route = &plan.udp_routes.list[plan.udp_routes.count++];
+        route->port = (struct steer_port){(uint16_t)read_number(), IPPROTO_UDP, 0};
+        route->group = (uint8_t)read_number();
+        route->idle_ms = read_number();
         rc = steer_apply(&steers, &plan, err);
     } else if (strcmp(word, "probe") == 0) {
         struct steer_verdict verdicts[STEER_NODES_MAX];

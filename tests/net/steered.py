@@ -69,13 +69,14 @@ class SteeredLab(Lab):
         assert answer[-1:] == ["ok"], " ".join(answer)
         return answer[:-1]
 
-    def plan(self, owner, keepers=(), on=None, ports=PORTS, addresses=None):
+    def plan(self, owner, keepers=(), on=None, ports=PORTS, addresses=None, roles=(0, 0, 0, 0)):
         """`owner` is an index, or a function of the bucket. `on` lists the machines that get the plan."""
         mask = sum(1 << keeper for keeper in keepers)
         addresses = addresses or [node.link_address for node in self.nodes]
+        nodes = [f"{address} {role}" for address, role in zip(addresses, roles)]
         owners = [owner(bucket) if callable(owner) else owner for bucket in range(REST)] + [0]
         for index in on or range(len(self.nodes)):
-            self.ask(self.nodes[index], "apply", index, len(addresses), *addresses, len(ports),
+            self.ask(self.nodes[index], "apply", index, len(nodes), *nodes, len(ports),
                      *(f"{protocol} {number}" for protocol, number in ports), *(f"{one} {mask}" for one in owners))
 
     def used(self, index):

@@ -1,6 +1,8 @@
 /*
  * Shared addresses: what this node offers to serve, and each node's share for status and metrics.
  */
+#include "node/base/cidr.h"
+#include "node/base/hash.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
@@ -14,6 +16,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { LINK_ADDRESS_MS = 1000 };
 
@@ -125,13 +128,63 @@ static uint64_t digest_shards(const struct vips *vips)
     return digest;
 }
 
-static bool extend_idle_time(void *arg, const struct object *route)
+static bool names_address(const Skein__UdpRouteSpec *spec, const struct addr *address)
 {
-    uint32_t *idle_ms = arg;
+    for (size_t i = 0; i < spec->n_addresses; i++) {
+        struct addr named;
+        if (addr_parse_ip(spec->addresses[i], strlen(spec->addresses[i]), &named) == RC_OK &&
+            named.sa.sa_family == address->sa.sa_family &&
+            (addr_is_any(&named) || addr_compare(&named, address) == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_any_port(const struct steer_spread *spread, struct steer_port range)
+{
+    for (size_t i = 0; i < spread->port_count; i++) {
+        const struct steer_port *port = &spread->ports[i];
+        if (port->protocol == range.protocol && port->number <= range.number + range.more &&
+            range.number <= port->number + port->more) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct route_listing {
+    const struct routing *routing;
+    const struct addr *address;
+    struct share_offer *offer;
+};
+
+static bool list_udp_route(void *arg, const struct object *route)
+{
+    const struct route_listing *listing = arg;
+    struct steer_udp_routes *routes = &listing->offer->udp_routes;
     const Skein__UdpRouteSpec *spec = (const void *)route->message->spec;
-    uint64_t own_ms = spec != NULL ? duration_ms(spec->idle_timeout, 0) : 0;
-    *idle_ms = MAX(*idle_ms, (uint32_t)own_ms);
-    return true;
+    struct routing_tcp_view view;
+    if (spec == NULL) {
+        return true;
+    }
+    const struct steer_port port = {(uint16_t)spec->port, IPPROTO_UDP,
+                                    (uint16_t)(MAX(spec->end_port, spec->port) - spec->port)};
+    if (!has_any_port(&listing->offer->spread, port) ||
+        (spec->n_addresses > 0 && !names_address(spec, listing->address)) ||
+        !routing_tcp_view(listing->routing, route, &view) || !view.admitted) {
+        return true;
+    }
+    /* A route that names the address precedes one that has the same port on listen.tcp. */
+    size_t at = spec->n_addresses > 0 ? 0 : routes->count;
+    memmove(&routes->list[at + 1], &routes->list[at], (routes->count - at) * sizeof(*routes->list));
+    uint64_t namespace_hash = hash_sip64(0, 0, route->id, strcspn(route->id, "/"));
+    routes->list[at] = (struct steer_udp_route){
+        .port = port,
+        .group = (uint8_t)(1 + namespace_hash % STEER_FLOW_GROUPS),
+        .idle_ms = (uint32_t)duration_ms(spec->idle_timeout, 0),
+    };
+    return ++routes->count < ARRAY_LEN(routes->list);
 }
 
 static bool is_within_limit(const struct vips *vips, const struct vip_entry *entry)
@@ -174,10 +227,10 @@ static void make_offer(struct vips *vips, struct vip_entry *entry, bool is_ready
         }
     }
     offer->addr = state->link_addr;
-    objects_each(vips->control->objects, kind_by_name("UdpRoute"), NULL, extend_idle_time,
-                 &offer->flow_idle_ms);
     offer->shards = digest_shards(vips);
     state->port_count = list_ports(vips, &entry->addr, offer);
+    objects_each(vips->control->objects, kind_by_name("UdpRoute"), NULL, list_udp_route,
+                 &(struct route_listing){vips->control->routing, &entry->addr, offer});
     if (offer->is_shared && is_ready && entry->able && !state->yields && state->port_count > 0 &&
         offer->addr.sa.sa_family != AF_UNSPEC && !vips_is_bridging(vips, entry, now_ms)) {
         offer->weight = vips->control->settings->capacity;

@@ -3,6 +3,7 @@
 import pytest
 
 from net.lab import VIP, VIP6, Lab, ip, permitted
+from net.tier import apply
 from support.cluster import BIN
 from support.wait import until
 
@@ -37,6 +38,18 @@ def test_static_address_is_never_removed(lab):
     node.process.terminate()
     assert node.reap() == 0
     assert holds_both(node)
+
+
+def test_a_removed_address_returns_although_other_objects_name_it(lab):
+    node = lab.nodes[0]
+    lab.start_routers()
+    until(lambda: holds_both(node), "the node takes both addresses", 15)
+    apply(node, *({"kind": "VirtualAddress", "metadata": {"name": f"copy{i}"}, "spec": {"address": VIP}}
+                  for i in range(20)),
+          {"kind": "VirtualAddress", "metadata": {"name": "last"}, "spec": {"address": "10.77.0.177"}})
+    until(lambda: node.holds("10.77.0.177"), "the objects are in force", 15)
+    ip(node.ns, f"address del {VIP}/32 dev eth0")
+    until(node.holds, "the node adds it again", 15, pause=0.1)
 
 
 def test_silent_second_holder_is_reported(lab):

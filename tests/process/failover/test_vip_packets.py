@@ -1,6 +1,7 @@
 """The kernel rules of a shared address bring every packet to its connection, whatever each machine's plan says."""
 
 import contextlib
+import json
 import os
 import re
 import select
@@ -16,6 +17,7 @@ from support.cluster import BIN
 from support.wait import until
 
 NO_PASSING, BLOCKED, NO_REPLY, WORKS = "0:0", "1:{}", "2:{}", "3:0"
+DEAD_END, OLD_RELEASE = 1, 2
 
 
 @pytest.fixture(name="lab", params=[VIP, VIP6], ids=["ipv4", "ipv6"])
@@ -118,6 +120,41 @@ def test_clients_with_any_hop_limit_are_served(lab):
         served = {lab.connect(client=limit_hops(lab.open(), hops))[0],
                   lab.datagram(limit_hops(lab.open(kind=socket.SOCK_DGRAM), hops))}
         assert served == {2} or 136 <= hops <= 216
+
+
+def test_no_hop_limit_starts_anything_on_a_keeper(lab):
+    for owner in (0, 2):
+        lab.plan(owner, [1, 3])
+        for hops in range(135, 218):
+            assert lab.datagram(limit_hops(lab.open(kind=socket.SOCK_DGRAM), hops)) in (0, owner), hops
+            assert lab.connect(client=limit_hops(lab.open(), hops))[0] in (0, owner), hops
+
+
+@pytest.mark.parametrize("role, own_role", [(DEAD_END, 0), (OLD_RELEASE, OLD_RELEASE)])
+def test_a_dead_end_with_rules_sends_nothing_back(lab, role, own_role):
+    lab.plan(3)
+    _, pair = lab.connect()
+    lab.plan(0, [3], on=[0], roles=(0, 0, 0, role))
+    lab.plan(0, [3], on=[3], roles=(0, 0, 0, own_role))
+    lab.switch(f"udp dport {UDP_PORT} counter")
+    assert lab.datagram() == 3 and lab.counters() == [2]
+    exchange(*pair)
+
+
+def test_a_route_has_its_own_timeout_and_room_for_flows(lab):
+    def timeouts(name):
+        listing = json.loads(lab.run(node.ns, ["nft", "-j", "list ruleset"]))["nftables"]
+        found, = (one["set"] for one in listing if one.get("set", {}).get("name") == name)
+        return sorted(one["elem"]["timeout"] for one in found.get("elem", []))
+
+    node, client = lab.nodes[0], lab.open(kind=socket.SOCK_DGRAM)
+    lab.plan(0, ports=((socket.IPPROTO_UDP, UDP_PORT), (socket.IPPROTO_UDP, 54)))
+    lab.ask(node, "route", 54, 7, 86400000)
+    client.sendto(b"x", (lab.address, 54))
+    assert until(lambda: timeouts("flows_7"), "the datagram arrives") == [86400]
+    lab.datagram(client)
+    assert timeouts("flows") == [30, 30] and timeouts("flows_0") == [30]
+    assert timeouts("udp_buckets") == [30, 86400] and len(lab.used(0)) == 1
 
 
 def test_no_packet_loops(lab):
@@ -223,6 +260,7 @@ def test_the_probe_finds_filters_of_source_addresses(lab):
 
 def test_a_saved_ruleset_loads_after_a_reboot(lab):
     lab.plan(lambda bucket: bucket % 4, [1])
+    lab.ask(lab.nodes[0], "route", UDP_PORT, 1, 60000)
     wait_verdicts(lab, WORKS, WORKS, WORKS)
     for _ in range(10):
         lab.datagram()

@@ -50,8 +50,8 @@ def has_address(node):
     return VIP in node.lab.run(node.ns, ["ip", "address"])
 
 
-def arp_ignore(node):
-    return int(node.lab.run(node.ns, ["sysctl", "-n", "net.ipv4.conf.eth0.arp_ignore"]))
+def arp_ignore(node, link="eth0"):
+    return int(node.lab.run(node.ns, ["sysctl", "-n", f"net.ipv4.conf.{link}.arp_ignore"]))
 
 
 def await_problem(node, text):
@@ -145,6 +145,23 @@ def test_a_stopping_node_serves_the_clients_on_its_machine(fleet, mode):
         assert fleet.run(holder.ns, ["curl", "-sS", "-H", f"Host: {HOST}", f"{VIP}:{port}"]) == "origin\n"
     fleet.close_tunnels(fleet.tunnels)
     assert holder.generations[-1].exits(10)
+
+
+def test_other_interfaces_do_not_answer_arp_either(fleet):
+    def add_link(number):
+        ip(second.ns, f"link add more{number} type veth", f"address add 10.90.{number}.1/24 dev more{number}")
+        command = ["sysctl", "-n", f"net.ipv4.conf.more{number}.arp_announce"]
+        until(lambda: int(fleet.run(second.ns, command)) == 2, "the interface gets the settings", pause=0.1)
+
+    holder, second = begin(fleet, 2)
+    add_link(1)
+    second.generations.upgrade()
+    assert arp_ignore(second, "more1") == 3
+    fleet.run(second.ns, ["sysctl", "net.ipv4.conf.all.arp_ignore=1"])
+    add_link(2)
+    assert arp_ignore(second, "more2") == 0, "3 would override the stricter setting"
+    holder.ctl("delete", "vip", "four")
+    until(lambda: arp_ignore(second, "more1") == arp_ignore(second) == 0, "the settings are restored", pause=0.1)
 
 
 def test_the_arp_settings_return_after_a_network_restart(fleet):

@@ -6,6 +6,7 @@ The nodes run without root, gossip over IPv4 on another network, and have strict
 import contextlib
 import http.client
 import os
+import re
 import signal
 
 import pytest
@@ -165,3 +166,15 @@ def test_flows_do_not_return_to_a_frozen_node(lab, holds):
             frozen.generations[-1].send_signal(signal.SIGCONT)
         lab.wait_shared(lab.nodes)
         assert before != moved == [flow_of(lab, client) for client in clients]
+
+
+def test_an_idle_timeout_applies_only_to_the_ports_of_its_route(lab):
+    def timeouts():
+        rules = lab.run(node.ns, ["nft", f"list chain ip skein_{VIP} deliver"])
+        return set(re.findall(r"(?:dport (\d+) )?update @flows[^}]* timeout (\w+)", rules))
+
+    node = lab.nodes[0]
+    apply(node, udp_route("rejected", UDP_PORT, "echo", idleTimeout="24h"),
+          udp_route("elsewhere", 9003, "echo", idleTimeout="2h", addresses=[VIP6]),
+          udp_route("here", 9003, "echo", idleTimeout="1h", addresses=[VIP]))
+    until(lambda: timeouts() == {("", "30s"), (str(UDP_PORT), "10m"), ("9003", "1h")}, "each has its own", pause=0.1)

@@ -3,6 +3,7 @@
  * Packets follow the rules of steer.h, with the table that each node has at that moment.
  */
 #include "node/base/rng.h"
+#include "node/vip/beat_int.h"
 #include "node/vip/share.h"
 #include "tests/support/unit.h"
 
@@ -324,11 +325,16 @@ static void a_silent_node_loses_its_buckets_unless_it_upgrades(void **state UNUS
     assert_null(share_table_find(table_of(4), 3));
 }
 
-static bool keeps_buckets_after_failed_probe(uint64_t id)
+static void fail_probe(uint64_t id)
 {
     share_probed(&sim.nodes[1].share, id, &(struct steer_verdict){.path = STEER_PATH_NO_PASSING},
                  sim.now_ms);
-    run(500, false);
+    run(300, false);
+}
+
+static bool keeps_buckets_after_failed_probe(uint64_t id)
+{
+    fail_probe(id);
     assert_int_equal(buckets_of(id), 0);
     return bucket_set_count(&share_table_find(table_of(1), id)->keeps) > 0;
 }
@@ -338,9 +344,35 @@ static void connections_outlast_a_failure_of_all_paths(void **state UNUSED)
     begin(1, 3);
     memset(sim.flows, 0, sizeof(sim.flows));
     run(5000, false);
+    assert_true(keeps_buckets_after_failed_probe(2)); /* the verdict on node 3 may yet follow */
+    assert_true(keeps_buckets_after_failed_probe(2));
     assert_false(keeps_buckets_after_failed_probe(2));
     assert_true(keeps_buckets_after_failed_probe(3));
     assert_true(keeps_buckets_after_failed_probe(2));
+}
+
+static void probes_that_were_not_sent_do_not_fail(void **state UNUSED)
+{
+    static struct beat_thread thread = {.config.self = 1}; /* it has no sockets */
+    static struct beat_route no_routes;
+    struct beat_forwarding item = {.share = &sim.nodes[1].share};
+    thread.routes = &no_routes;
+    for (int has_rules = 0; has_rules <= 1; has_rules++) {
+        begin(1, 3);
+        item.share->local.has_rules = has_rules;
+        for (int round = 0; round < 50; round++) {
+            thread.now_ms = sim.now_ms;
+            beat_rules_probe(&thread, &(struct beat_place){.at.ifindex = 1}, &item);
+            run(100, false);
+        }
+        item.share->local.has_rules = true;
+        fail_probe(2);
+        assert_true(buckets_of(2) > 0);
+        memset(sim.flows, 0, sizeof(sim.flows));
+        run(STEER_PROBE_VALID_MS, false);
+        fail_probe(2);
+        assert_int_equal(buckets_of(2), 0);
+    }
 }
 
 static void a_renumbered_node_gets_time_for_its_probes(void **state UNUSED)
@@ -401,6 +433,7 @@ int main(void)
         cmocka_unit_test(shares_follow_the_weights),
         cmocka_unit_test(a_silent_node_loses_its_buckets_unless_it_upgrades),
         cmocka_unit_test(connections_outlast_a_failure_of_all_paths),
+        cmocka_unit_test(probes_that_were_not_sent_do_not_fail),
         cmocka_unit_test(a_renumbered_node_gets_time_for_its_probes),
         cmocka_unit_test(a_new_port_is_spread_only_after_it_has_worked),
         cmocka_unit_test(the_largest_table_has_an_encoding),

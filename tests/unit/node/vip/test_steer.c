@@ -57,10 +57,14 @@ static void test_the_largest_table_has_one_owner(void **state)
     }
     struct steer_plan plan = {.address = ip("fd00::", 99), .ifindex = 1};
     for (; plan.node_count < STEER_NODES_MAX; plan.node_count++) {
-        plan.nodes[plan.node_count] = (struct steer_node){ip("fd00::", plan.node_count), 1, false};
+        plan.nodes[plan.node_count] =
+            (struct steer_node){ip("fd00::", plan.node_count), 1, STEER_PASSES};
     }
     for (uint16_t port = 1; port <= STEER_PORTS_MAX; port++) {
-        plan.spread.ports[plan.spread.port_count++] = (struct steer_port){port, IPPROTO_TCP, 0};
+        const struct steer_port range = {(uint16_t)(2 * port), IPPROTO_UDP, 1};
+        plan.spread.ports[plan.spread.port_count++] = range;
+        plan.udp_routes.list[plan.udp_routes.count++] =
+            (struct steer_udp_route){range, (uint8_t)(1 + port % STEER_FLOW_GROUPS), 86400000};
     }
     for (size_t i = 0; i < STEER_BUCKETS; i++) {
         plan.buckets[i].owner = (uint8_t)(i % STEER_NODES_MAX);
@@ -88,7 +92,7 @@ static void test_the_number_of_addresses_is_limited(void **state)
     }
     assert_int_equal(apply(&steers, moved("10.0.2.", 1)), RC_FULL);
     struct steer_plan plan = moved("10.0.1.", 1);
-    plan.nodes[1].is_dead_end = true;
+    plan.nodes[1].role = STEER_DEAD_END;
     assert_int_equal(apply(&steers, plan), RC_OK);
     steer_end_all(&steers);
 }

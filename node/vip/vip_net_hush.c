@@ -1,0 +1,204 @@
+/*
+ * The ARP settings that keep interfaces from answering for the IPv4 addresses on `lo`.
+ *
+ * A quiet address needs them on its own interface. Any other interface may be on the same segment,
+ * so those get them too while there is a quiet or an anycast address.
+ */
+#include "node/base/check.h"
+#include "node/vip/vip_net_int.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+enum { ARP_IGNORE_HOST = 3, ARP_ANNOUNCE_BEST = 2 }; /* Linux, networking/ip-sysctl */
+
+struct vip_arp *vip_net_find_arp(struct vip_net *net, int ifindex)
+{
+    for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
+        if (net->arps[i].ifindex == ifindex) {
+            return &net->arps[i];
+        }
+    }
+    return NULL;
+}
+
+static bool ignores_host_scope(uint32_t arp_ignore)
+{
+    return arp_ignore != 0 && arp_ignore != 4;
+}
+
+/* The kernel applies the greater of this and the interface's value. 0 if it cannot be read. */
+static uint32_t arp_ignore_of_all(void)
+{
+    char digit = '0';
+    int fd = open("/proc/sys/net/ipv4/conf/all/arp_ignore", O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return 0;
+    }
+    bool is_digit = read(fd, &digit, 1) == 1 && digit >= '0' && digit <= '9';
+    (void)close(fd);
+    return is_digit ? (uint32_t)(digit - '0') : 0;
+}
+
+static int hush(struct vip_net *net, const struct vip_arp *arp, struct err_info *err)
+{
+    uint32_t of_all = arp_ignore_of_all();
+    bool hushed = ignores_host_scope(MAX(arp->ignore, of_all));
+    struct guard_record record = {
+        .op = GUARD_ARP, .ifindex = arp->ifindex, .ignore = arp->ignore, .announce = arp->announce};
+    int rc = vip_net_tell(net, &record, err);
+    return rc != RC_OK ? rc
+                       : netlink_set_arp(&net->machine.netlink, arp->ifindex,
+                                         hushed ? arp->ignore : ARP_IGNORE_HOST,
+                                         MAX(arp->announce, (uint32_t)ARP_ANNOUNCE_BEST), err);
+}
+
+void vip_net_hush_again(struct vip_net *net)
+{
+    for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
+        if (net->arps[i].ifindex != 0) {
+            (void)hush(net, &net->arps[i], NULL); /* the link may be gone */
+        }
+    }
+}
+
+struct hush_check {
+    struct vip_net *net;
+    uint32_t ignore_of_all;
+    bool is_changed;
+};
+
+static void check_hush(void *arg, const struct netlink_link *link)
+{
+    struct hush_check *check = arg;
+    if (vip_net_find_arp(check->net, link->link.ifindex) != NULL &&
+        (!ignores_host_scope(MAX(link->arp_ignore, check->ignore_of_all)) ||
+         link->arp_announce < ARP_ANNOUNCE_BEST)) {
+        check->is_changed = true;
+    }
+}
+
+/* The kernel sends no notification for these settings, but one for each write by netlink. */
+void vip_net_repair_hush(struct vip_net *net, uint64_t now_ms)
+{
+    enum { REPAIR_MS = 1000 };
+    if (now_ms < net->arp_due_ms) {
+        return;
+    }
+    net->arp_due_ms = now_ms + REPAIR_MS;
+    if (vip_net_needs_hush(net)) {
+        vip_net_hush_all(net); /* interfaces come and go */
+    } else {
+        vip_net_unhush_all(net);
+    }
+    bool has_links = false;
+    for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
+        has_links |= net->arps[i].ifindex != 0;
+    }
+    struct hush_check check = {.net = net, .ignore_of_all = has_links ? arp_ignore_of_all() : 0};
+    if (has_links && netlink_each_link(&net->machine.netlink, check_hush, &check, NULL) == RC_OK &&
+        check.is_changed) {
+        vip_net_hush_again(net);
+    }
+}
+
+/*
+ * Let the link not answer ARP for addresses of host scope, nor name them as sender. A setting of
+ * the administrator that already does so stays. IPv6 needs nothing: it answers for the link's own
+ * addresses only.
+ */
+int vip_net_hush_link(struct vip_net *net, int ifindex, struct err_info *err)
+{
+    struct vip_arp *arp = vip_net_find_arp(net, ifindex);
+    if (arp != NULL) {
+        arp->users++;
+        return RC_OK;
+    }
+    arp = vip_net_find_arp(net, 0);
+    const struct netlink_link *link = machine_link(&net->machine, ifindex);
+    if (arp == NULL || link == NULL) {
+        return err_set(err, RC_IO, "no room for another link with quiet addresses");
+    }
+    const struct vip_arp saved = {
+        .ifindex = ifindex, .ignore = link->arp_ignore, .announce = link->arp_announce, .users = 1};
+    int rc = hush(net, &saved, err);
+    if (rc == RC_OK) {
+        *arp = saved;
+    }
+    return rc;
+}
+
+void vip_net_unhush_link(struct vip_net *net, int ifindex)
+{
+    struct vip_arp *arp = vip_net_find_arp(net, ifindex);
+    struct err_info ignored;
+    if (arp == NULL || --arp->users > 0) {
+        return;
+    }
+    /* A link that is gone has no settings. */
+    (void)netlink_set_arp(&net->machine.netlink, ifindex, arp->ignore, arp->announce, &ignored);
+    struct guard_record record = {.op = GUARD_ARP_KEEP, .ifindex = ifindex};
+    (void)vip_net_tell(net, &record, &ignored); /* setting it twice is harmless */
+    arp->ifindex = 0;
+    net->machine.stale = true; /* it still lists the changed settings */
+}
+
+/* ---- all interfaces ---- */
+
+bool vip_net_needs_hush(const struct vip_net *net)
+{
+    for (size_t i = 0; i < net->held_count; i++) {
+        if (net->held[i].quiet && net->held[i].address.sa.sa_family == AF_INET) {
+            return true;
+        }
+    }
+    return anycast_needs_hush(&net->anycast);
+}
+
+static void unhush_links(struct vip_net *net, bool only_deleted)
+{
+    for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
+        struct vip_arp *arp = &net->arps[i];
+        if (arp->is_for_all &&
+            (!only_deleted || machine_link(&net->machine, arp->ifindex) == NULL)) {
+            arp->is_for_all = false;
+            vip_net_unhush_link(net, arp->ifindex);
+        }
+    }
+}
+
+void vip_net_hush_all(struct vip_net *net)
+{
+    /* Further quiet addresses need room for their own interfaces. */
+    size_t limit = anycast_needs_hush(&net->anycast) ? VIP_ARPS_MAX : VIP_ARPS_MAX / 2;
+    size_t count = 0;
+    for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
+        count += net->arps[i].is_for_all;
+    }
+    net->machine.stale |= count == 0; /* sysctl changes the settings without a notification */
+    if (machine_refresh(&net->machine, NULL) != RC_OK) {
+        return;
+    }
+    unhush_links(net, true);
+    for (size_t i = 0; i < net->machine.address_count && count < limit; i++) {
+        const struct netlink_address *own = &net->machine.addresses[i];
+        const struct vip_arp *arp = vip_net_find_arp(net, own->ifindex);
+        if (own->address.sa.sa_family != AF_INET || (arp != NULL && arp->is_for_all)) {
+            continue;
+        }
+        const struct netlink_link *link = machine_link(&net->machine, own->ifindex);
+        if (link != NULL && link->ethernet && vip_net_hush_link(net, own->ifindex, NULL) == RC_OK) {
+            struct vip_arp *hushed = vip_net_find_arp(net, own->ifindex);
+            ASSERT(hushed != NULL);
+            hushed->is_for_all = true;
+            count++;
+        }
+    }
+}
+
+void vip_net_unhush_all(struct vip_net *net)
+{
+    if (!vip_net_needs_hush(net)) {
+        unhush_links(net, false);
+    }
+}
