@@ -53,12 +53,13 @@ def build_package(folder, build="1", skeind=f"{BIN}/skeind"):
 
 
 class Machine(Systemd):
-    """The machine rN has the address 10.0.0.N. `files` maps further paths to their text."""
+    """The machine rN has the addresses 10.0.0.N and 2001:db8::N. `files` maps further paths to their text."""
 
     namespaces = (*Systemd.namespaces, "--net")
 
     def __init__(self, folder, number, files):
         self.name, self.ip, self._files = f"r{number}", f"10.0.0.{number}", files
+        self.ipv6 = f"2001:db8::{number}"
         super().__init__(folder)
 
     def _write_files(self):
@@ -86,6 +87,7 @@ class Machine(Systemd):
         shell(f"ip link delete {self.name} 2>/dev/null || true; "
               f"ip link add {self.name} up master lan type veth peer eth0 netns {self._init[0]}")
         self.run("sh", "-ec", f"ip link set lo up; ip link set eth0 up; ip address add {self.ip}/24 dev eth0; "
+                              f"ip address add {self.ipv6}/64 dev eth0 nodad; "
                               f"ip route add default via {GATEWAY}; systemctl start systemd-journald")
 
     def login(self):
@@ -131,6 +133,7 @@ class _Application(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(200)
         self.send_header("Content-Length", "6")
+        self.send_header("X-Peer", self.client_address[0])
         self.end_headers()
         self.wfile.write(b"hello\n")
 
@@ -149,6 +152,7 @@ class Network(contextlib.ExitStack):
         self.enter_context(private_network())
         host, _, port = APPLICATION.partition(":")
         shell("ip link add lan address 02:00:00:00:00:fe up type bridge; "
+              "ip address add 2001:db8::fe/64 dev lan nodad; "
               f"ip address add {GATEWAY}/24 dev lan; ip address add {host}/24 dev lan")
         server = self.enter_context(http.server.ThreadingHTTPServer((host, int(port)), _Application))
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()

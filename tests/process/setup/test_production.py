@@ -28,11 +28,12 @@ def network(tmp_path):
 
 
 def start_ca(network):
-    """Pebble at the name of Let's Encrypt, in the private network. It validates through the virtual address."""
+    """Pebble at the name of Let's Encrypt, in the private network. It validates through a virtual address."""
     ca = Ca(network.folder, network, "127.0.0.1:53", externalAccountBindingRequired=False, httpPort=80, tlsPort=443)
     ca.run("/usr/sbin/dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
            "--bind-interfaces",
-           "--listen-address=127.0.0.1", "--address=/app.example.com/10.0.0.100", "--local=/example.com/")
+           "--listen-address=127.0.0.1", "--address=/app.example.com/10.0.0.100", "--local=/example.com/",
+           "--address=/app.example.com/2001:db8::100")
     ca.server_context = server_context(ca.pki.leaf(CA_HOST))
     ca.intercept = lambda request: (
         ca.fetch(ca.port, "GET", "/dir", None, {"Host": CA_HOST, "User-Agent": "test"})
@@ -51,7 +52,7 @@ def test_the_production_page(network, tmp_path):
     package = build_package(tmp_path)
     (tmp_path / "root.pem").write_text(ca.root)
     (tmp_path / ".curlrc").write_text(
-        f"resolve app.example.com:443:10.0.0.100\ncacert {tmp_path}/root.pem\nmax-time {3 * SLOW}\n")
+        f"resolve app.example.com:443:10.0.0.100,[2001:db8::100]\ncacert {tmp_path}/root.pem\nmax-time {3 * SLOW}\n")
 
     def on_client(code):
         result = subprocess.run(["sh", "-ec", code], cwd=tmp_path,
@@ -61,7 +62,7 @@ def test_the_production_page(network, tmp_path):
         assert result.returncode == 0, result.stdout
         return result.stdout
 
-    *blocks, (_, verify, verified) = BLOCK.findall(Path(TOP, "docs/start/production.md").read_text())
+    blocks = BLOCK.findall(Path(TOP, "docs/start/production.md").read_text())
     key = ""
     for machine in machines:
         machine.put(package)
@@ -77,18 +78,46 @@ def test_the_production_page(network, tmp_path):
 
     assert r1.sh("stat -c %a admin.token; systemctl is-enabled skeind").split() == ["600", "enabled"]
     (tmp_path / "admin.token").write_text(r1.sh("cat admin.token"))
-    shown = on_client(verify)
-    assert _first_missing_line(verified, shown) is None and "hello" in shown, shown
+    for names, code, expected in blocks:
+        def run(code=code, expected=expected):
+            shown = on_client(code)
+            assert _first_missing_line(expected, shown) is None, shown
+            return True
 
-    def address():
-        return json.loads(on_client("skeinctl get virtualaddress front -o json"))["status"]
+        if names == "client":
+            run()
+        elif names == "client, retry":
+            until(run, code, 30)
 
-    until(lambda: len(address().get("standbys", [])) == 2, "both other nodes are standbys", 30)
+    def serving(family):
+        """The nodes that served 20 new connections, none of which may fail."""
+        lines = on_client(f"curl -{family} -fsS --fail-early --http1.1 -H 'Connection: close' -o /dev/null "
+                          "-w '%{remote_ip} %header{x-peer}\\n' 'https://app.example.com/?[1-20]'").splitlines()
+        addresses, nodes = zip(*map(str.split, lines))
+        assert addresses == ({4: "10.0.0.100", 6: "2001:db8::100"}[family],) * 20
+        return set(nodes)
+
+    def wait_until_all_serve():
+        running = {machine.ip for machine in network.machines.values()}
+        for family in (4, 6):
+            until(lambda: serving(family) == running, f"{running} serve IPv{family}", 30)
+
+    def address(name):
+        return json.loads(on_client(f"skeinctl get virtualaddress {name} -o json"))["status"]
+
+    wait_until_all_serve()
+    assert "alt-svc" not in on_client("curl -fi https://app.example.com/"), "the page says that HTTP/3 is off"
+    assert "Fingerprint" in on_client("skeinctl admin-cert")
+
+    # The addresses may have different holders. One machine holds both, so that its death moves both.
+    for name in ("front", "front6"):
+        if address(name).get("owner") != "r1":
+            on_client(f"skeinctl vip move {name} r1")
+        until(lambda: sorted(address(name).get("standbys", [])) == ["r2", "r3"], f"{name} has two standbys", 30)
+    shell("ip link delete r1")
     network.power_off(1)
-    shell("ip link delete r1 2>/dev/null || true")
-    until(lambda: "hello" in on_client("curl -f https://app.example.com/"), "another node serves HTTPS", 20)
-    until(lambda: address().get("owner") in ("r2", "r3"), "the new holder serves the admin API")
-    assert "hello" in on_client(verify)
+    until(lambda: on_client(blocks[-1][1]).count("hello") == 2, "the page's last commands work again", 30)
+    wait_until_all_serve()
 
 
 def test_a_failed_upgrade_is_reported_and_the_old_process_keeps_serving(network, tmp_path):
