@@ -8,6 +8,7 @@ Comments in the page, which a reader does not see, say what to run:
     <!-- run: background -->  the same, left running, as in a second terminal
     <!-- save: NAME -->       writes the next code block to the file NAME
     <!-- setup: COMMAND -->   runs a command that provides what the page assumes; may span lines
+    <!-- page: all -->        also runs each unmarked `sh` block, and applies each unmarked manifest
     <!-- page: long -->       the page runs only with --long; ", needs PROGRAM" after "long" skips it without PROGRAM
 
 A `text` block directly after a block that runs is its output: its lines must appear in that order, each as a part of
@@ -35,7 +36,7 @@ from support.netns import private_network
 from support.origin import Origin
 from support.wait import SLOW, until
 
-_MARK = re.compile(r"^<!-- (run|save|setup)(?::\s(.*?))? -->\n", re.S | re.M)
+_MARK = re.compile(r"^<!-- (run|save|setup)(?::\s(.*?))? -->\n|^(?=```(sh\n|yaml\nkind:))", re.S | re.M)
 _BLOCK = re.compile(r"```\w*\n(.*?)^```\n(?:\n```text\n(.*?)^```\n)?", re.S | re.M)
 _FAULT = re.compile(r"ERROR: \w+Sanitizer|WARNING: ThreadSanitizer|runtime error:|assertion failed")
 
@@ -50,7 +51,10 @@ class Step:
 
 def steps(page: str) -> Iterator[Step]:
     text = Path(TOP, page).read_text()
+    end = 0
     for mark in _MARK.finditer(text):
+        if mark[3] and (mark.start() < end or "<!-- page: all -->" not in text):
+            continue
         line = text.count("\n", 0, mark.start()) + 1
         place = f"{page}:{line}"
         if mark[1] == "setup":
@@ -58,6 +62,10 @@ def steps(page: str) -> Iterator[Step]:
             continue
         block = _BLOCK.match(text, mark.end())
         assert block, f"{place}: a code block must follow"
+        end = block.end()
+        if block[0].startswith("```yaml") and not mark[1]:
+            yield Step(place, f"skeinctl apply -f - <<'END_OF_FILE'\n{block[1]}END_OF_FILE")
+            continue
         if mark[1] == "save":
             yield Step(place, f"cat >{mark[2]} <<'END_OF_FILE'\n{block[1]}END_OF_FILE")
             continue

@@ -398,8 +398,8 @@ def test_a_member_without_sources_enforces_them_and_never_widens_an_unban(make_c
 
 @contextlib.contextmanager
 def fail2ban(folder, node, jails=""):
-    """Runs the recipe's files and the further jails in a private configuration folder."""
-    page = Path(TOP, "docs/recipes/ban-addresses.md").read_text()
+    """Runs the manual's files and the further jails in a private configuration folder."""
+    page = Path(TOP, "docs/guides/bans.md").read_text()
     for name, text in re.findall(r"```ini\n# /etc/fail2ban/(\S+)\n(.*?)```", page, re.S):
         (folder / name).parent.mkdir(exist_ok=True)
         (folder / name).write_text(text.replace("/var/log/skein/access.log", str(node.access_log))

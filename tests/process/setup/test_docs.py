@@ -1,7 +1,6 @@
 """The manual's objects are accepted as they stand there, and its commands work; see support/recipe.py."""
 
 import glob
-import json
 import os
 import re
 import secrets
@@ -18,9 +17,9 @@ DOCUMENTS = ("README.md", "deploy/README.md", *sorted(
     page for part in ("start", "recipes", "guides", "reference") for page in glob.glob(f"docs/{part}/*.md", root_dir=TOP)))
 WITH_EXAMPLES = {f"docs/guides/{page}.md" for page in (
     "routing", "hosts", "backends", "rate-limits", "rewrites", "headers", "errors", "cors", "compression")}
-# The features of the other recipes have their own tests, so those recipes run only at full size.
-DEFAULT_RECIPES = {f"docs/recipes/{page}.md" for page in ("backup", "basic-auth", "paths", "teams", "undo")}
-_PEM = r"-----BEGIN (CERTIFICATE|PRIVATE KEY)-----"
+# The features of the other recipes and guides have their own tests, so those pages run only at full size.
+DEFAULT_PAGES = {"autoscaling", "backup", "bans", "basic-auth", "changes", "cli", "http3", "logs", "migration", "paths",
+                 "remote-access", "sites", "teams", "tls", "tracing", "troubleshooting"}
 
 
 def _manifests(name):
@@ -39,40 +38,38 @@ def fixture_node(module_site):
 
 @pytest.fixture(name="pems", scope="module")
 def fixture_pems(tmp_path_factory):
-    """What stands for "..." in certificates and keys."""
+    """The files that the manifests name."""
     folder = tmp_path_factory.mktemp("pems")
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
          "-subj", "/CN=shop.example.com", "-keyout", folder / "key.pem", "-out", folder / "cert.pem"],
         check=True, capture_output=True,
     )
-    return {"CERTIFICATE": (folder / "cert.pem").read_text(), "PRIVATE KEY": (folder / "key.pem").read_text()}
-
-
-def _filled(text, pems):
-    text = re.sub(f'"{_PEM} \\.\\.\\."', lambda m: json.dumps(pems[m[1]]), text)
-    return re.sub(f"^( +){_PEM}\n +\\.\\.\\.\n", lambda m: re.sub("^", m[1], pems[m[2]].strip(), flags=re.M) + "\n",
-                  text, flags=re.M)
+    chain = (folder / "cert.pem").read_text()
+    return {"fullchain.pem": chain, "ca.pem": chain, "privkey.pem": (folder / "key.pem").read_text()}
 
 
 @pytest.mark.parametrize("name", [name for name in DOCUMENTS if name in WITH_EXAMPLES or _manifests(name)])
 def test_shown_objects_are_accepted(node, pems, name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("users.htpasswd").write_text(f"ann:{{PLAIN}}{secrets.token_hex()}\n")
+    for file, text in pems.items():
+        Path(file).write_text(text)
     found = _manifests(name)
     assert found, "no manifest was recognised"
     for line, text in found:
         env = {variable: secrets.token_hex() for variable in re.findall(r"fromEnv: (\w+)", text)}
-        result = node.ctl("apply", "--dry-run", "-f", "-", stdin=_filled(text, pems), env=env)
+        result = node.ctl("apply", "--dry-run", "-f", "-", stdin=text, env=env)
         assert result.returncode == 0, f"{name}:{line}: {result.stderr}"
 
 
 def _pages_with_commands():
     for name in DOCUMENTS:
         text = Path(TOP, name).read_text()
-        if "<!-- run" in text:
+        if "<!-- run" in text or "<!-- page: all" in text:
             marks = [pytest.mark.long] if "<!-- page: long" in text else []
-            marks += [pytest.mark.scale] if "/recipes/" in name and name not in DEFAULT_RECIPES else []
+            if Path(name).parent.name in ("recipes", "guides") and Path(name).stem not in DEFAULT_PAGES:
+                marks.append(pytest.mark.scale)
             marks += [pytest.mark.skipif(not shutil.which(program), reason=f"{program} is not in PATH")
                       for program in re.findall(r"<!-- page:.*needs (\S+) -->", text)]
             yield pytest.param(name, marks=marks)
