@@ -14,7 +14,8 @@ from support import recipe
 from support.cluster import TOP
 
 DOCUMENTS = ("README.md", "deploy/README.md", *sorted(
-    page for part in ("start", "recipes", "guides", "reference") for page in glob.glob(f"docs/{part}/*.md", root_dir=TOP)))
+    page for part in ("start", "recipes", "guides", "reference")
+    for page in glob.glob(f"docs/{part}/*.md", root_dir=TOP)))
 WITH_EXAMPLES = {f"docs/guides/{page}.md" for page in (
     "routing", "hosts", "backends", "rate-limits", "rewrites", "headers", "errors", "cors", "compression")}
 # The features of the other recipes and guides have their own tests, so those pages run only at full size.
