@@ -11,6 +11,8 @@
 #include "proto/field_path.h"
 #include "proto/fields.h"
 #include "proto/selector.h"
+#include "proto/validate/route_address.h"
+#include "proto/validate/route_oidc.h"
 
 #include <string.h>
 
@@ -323,7 +325,10 @@ static void note_author(struct effective_route *route)
 {
     const struct route_policy *source = effective_route_source(route, "auth");
     Skein__Metadata *metadata = route->message.metadata;
-    if (source != NULL && source->message->metadata->written_by > metadata->written_by) {
+    bool is_marked_for_host =
+        route_oidc(route->written) == NULL && route_has_address_host(route->written);
+    if (source != NULL &&
+        (is_marked_for_host || source->message->metadata->written_by > metadata->written_by)) {
         metadata->has_written_by = true;
         metadata->written_by = source->message->metadata->written_by;
     }

@@ -3,8 +3,11 @@
  */
 #include "admin/server/plan.h"
 
+#include "proto/managed.h"
 #include "proto/route_policy.h"
+#include "proto/selector.h"
 #include "proto/validate/port_route.h"
+#include "proto/validate/route_address.h"
 #include "proto/validate/route_oidc.h"
 
 Skein__Metadata__WrittenBy provenance_of(const struct who *who)
@@ -25,10 +28,27 @@ static bool chooses_addresses(const struct object_message *message)
            PORT_SPEC(message->spec)->n_addresses != 0;
 }
 
+/* A Route for an IP address is marked for admins too, because only a mark tells it from one that a
+ * tenant stored with version 0.4. The Kubernetes controller writes for tenants, and grants nothing.
+ */
+static bool claims_address(Skein__Metadata__WrittenBy writer, const struct object_message *message)
+{
+    const Skein__Metadata *metadata = message->metadata;
+    return message->base.descriptor == &skein__route__descriptor && message->spec != NULL &&
+           route_has_address_host(route_fields_of(message)) &&
+           (writer == SKEIN__METADATA__WRITTEN_BY__Tenant ||
+            labels_find(metadata->labels, metadata->n_labels, OWNER_LABEL) == NULL);
+}
+
 static bool applies(Skein__Metadata__WrittenBy writer, const struct object_message *message)
 {
-    return writer != SKEIN__METADATA__WRITTEN_BY__Admin && message != NULL &&
-           message->metadata != NULL &&
+    if (message == NULL || message->metadata == NULL) {
+        return false;
+    }
+    if (claims_address(writer, message)) {
+        return true;
+    }
+    return writer != SKEIN__METADATA__WRITTEN_BY__Admin &&
            (message->base.descriptor == &skein__backend__descriptor ||
             message->base.descriptor == &skein__endpoint__descriptor || chooses_addresses(message));
 }
@@ -36,7 +56,11 @@ static bool applies(Skein__Metadata__WrittenBy writer, const struct object_messa
 void provenance_keep(Skein__Metadata__WrittenBy writer, const struct object_message *message,
                      const struct object_message *stored)
 {
-    if (applies(writer, message) && applies(writer, stored)) {
+    if (!applies(writer, message) || !applies(writer, stored)) {
+        return;
+    }
+    if (writer != SKEIN__METADATA__WRITTEN_BY__Admin ||
+        (!message->metadata->has_written_by && stored->metadata->written_by == writer)) {
         message->metadata->has_written_by = stored->metadata->has_written_by;
         message->metadata->written_by = stored->metadata->written_by;
     }

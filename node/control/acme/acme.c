@@ -110,6 +110,11 @@ static void acme_row_changed(void *self, const struct row *row, const struct row
         change_mark(slash + 1);
         return;
     }
+    if (strcmp(id, ACME_REACHABLE_ID) == 0) {
+        for (struct acme_host *host = acme->hosts; host != NULL; host = host->hh.next) {
+            host->passed_check = false; /* its address may have been removed */
+        }
+    }
     bool is_root = record_key(id, ACME_ROOT_PREFIX) != NULL;
     if (is_root || record_key(id, "account/") != NULL || strcmp(id, ACME_REACHABLE_ID) == 0) {
         acme_publish_check(acme);
@@ -196,6 +201,9 @@ static void acme_turn(void *self, struct control *control)
         acme->offers_command = gossip_fact_set(control->core, FACT_ACME_COMMAND, "", 0, "1", 1,
                                                gossip_net_now()) == RC_OK;
     }
+    if (control->routing->hosts_wait) {
+        acme_forget_claims(acme); /* a host that waits has been admitted, but is still marked */
+    }
     wildcard_index_turn(acme->wildcards);
     bool has_backlog = !acme_hosts_turn(acme);
     if ((acme->config != NULL || acme->cluster_ca != NULL ||
@@ -236,6 +244,7 @@ static int acme_new(struct control *control, struct err_info *err UNUSED)
         acme->records.subsets[i] = json_object();
     }
     acme->dns_writers = json_object();
+    acme->slow_round = json_object();
     acme->wildcards = wildcard_index_new(&acme->records);
     (void)uv_timer_init(&control->loop, &acme->timer);
     acme->timer.data = acme;
@@ -268,6 +277,8 @@ static void acme_stop(void *self)
     }
     acme_hosts_free(acme);
     wildcard_index_free(acme->wildcards);
+    acme_forget_claims(acme);
+    json_decref(acme->slow_round);
     json_decref(acme->dns_writers);
     json_decref(acme->records.by_id);
     for (size_t i = 0; i < RECORD_SUBSETS; i++) {

@@ -231,6 +231,7 @@ struct acme_route {
     char *namespace_;
     Skein__RouteAcmeStatus__State state; /* as counted in route_counts */
     bool uses_cluster_ca;
+    bool orders_address; /* it has tls.acme, and an IP address among its hosts */
     char id[];
 };
 
@@ -244,6 +245,7 @@ struct acme {
     size_t issuer_count;
     json_t *dns_writers; /* see dns01_note_writer */
     struct wildcard_index *wildcards;
+    struct host_claims *claims; /* a cache; see eligibility.c */
 
     /* See schedule.h. */
     struct acme_route *routes;
@@ -255,6 +257,8 @@ struct acme {
     struct agenda queues[ACME_WORK_NONE];
     uint64_t route_counts[SKEIN__ROUTE_ACME_STATUS__STATE__Blocked + 1];
     size_t account_users;
+    size_t address_routes; /* with orders_address */
+    json_t *slow_round;    /* {namespace: true} for those that have had their slow order */
     uint32_t host_number;
 
     struct acme_job *jobs;
@@ -307,8 +311,9 @@ struct acme_target {
     const char *chain;                   /* NULL without a certificate of a configured ACME CA */
     const char *fingerprint;             /* of that certificate */
     const json_t *renewal;               /* the CA's renewal information about it; may be NULL */
-    bool resumes;   /* the record has an unexpired order of the current account */
-    bool is_exempt; /* the next attempt does not count against the quota */
+    bool resumes;    /* the record has an unexpired order of the current account */
+    bool is_exempt;  /* the next attempt does not count against the quota */
+    bool is_prepaid; /* the namespace has paid for an attempt that the first CA failed */
     bool uses_dns;
     const char *challenge;          /* static: the type of the current or next order */
     const Skein__AcmeDns *provider; /* NULL: the host cannot use DNS-01 */
@@ -339,8 +344,8 @@ const struct gossip_member *acme_leader(const struct acme *acme);
 /* The leader, or if its version lacks the cluster CA, the next node that has it. May be NULL. */
 const struct gossip_member *acme_signer(const struct acme *acme);
 
-/* If Settings use a feature that the leader's version lacks, returns the handovers that select this
- * node, provided that it is the next capable one. Otherwise returns 0. */
+/* If Settings or routes use a feature that the leader's version lacks, returns the handovers that
+ * select this node, provided that it is the next capable one. Otherwise returns 0. */
 uint64_t acme_handovers_to_self(const struct acme *acme);
 
 /* The earliest time of the next attempt for an account or host record, which may be NULL. */
@@ -452,16 +457,19 @@ const struct route *acme_next_route(const struct routing *routing, const char *h
     for (const struct route *(entry) = acme_next_route(routing, host_name, NULL); (entry) != NULL; \
          (entry) = acme_next_route(routing, host_name, entry))
 
+/* Call it whenever a route changes or a host is marked. */
+void acme_forget_claims(struct acme *acme);
+
 /* Whether an admitted route of the namespace has the host with tls.acme. */
 bool acme_host_is_public(const struct acme *acme, const char *namespace_, const char *host_name);
 
 /* Returns why a route may not order for a host, or NULL. A NULL host stands for the route's own.
  * Sets ret_host (borrowed) in the second case. */
-const char *acme_route_denial(const struct routing *routing, const char *route_id, const char *host,
+const char *acme_route_denial(const struct acme *acme, const char *route_id, const char *host,
                               const char **ret_host);
 
 /* Whether the route's namespace has the oldest admitted claim on the host, on all Listeners. */
-bool acme_holds_claim(const struct routing *routing, const char *route_id, const char *host_name);
+bool acme_holds_claim(const struct acme *acme, const char *route_id, const char *host_name);
 
 /* Returns the admitted route of the host with the oldest claim, or `oldest` if none is older. */
 const struct route *acme_oldest_claim(const struct host *host, const struct route *oldest);

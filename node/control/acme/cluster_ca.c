@@ -135,7 +135,7 @@ void cluster_ca_target(const struct acme *acme, struct acme_target *target)
     }
     /* Nothing validates the host, so only the claims keep a tenant from the names of others. */
     static const Skein__Acme no_providers = SKEIN__ACME__INIT;
-    if (!acme_holds_claim(acme->control->routing, target->route_id, target->host)) {
+    if (!acme_holds_claim(acme, target->route_id, target->host)) {
         target->denial = "another namespace has the oldest claim on this host";
     } else if (acme_host_is_public(acme, target->namespace_, target->host)) {
         target->denial = "another route of this host has tls.acme, which takes precedence";

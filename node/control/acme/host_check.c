@@ -196,6 +196,28 @@ void job_begin_check(struct acme_job *job)
     job_start_work(job, host_look_up, sort_addresses);
 }
 
+void job_forget_addresses(struct acme_job *job, bool any_type)
+{
+    json_t *stored = json_object_get(job->acme->records.by_id, ACME_REACHABLE_ID);
+    if (stored == NULL || job->uses_dns) {
+        return;
+    }
+    json_t *reachable = json_copy(stored);
+    const char *address = NULL;
+    json_t *value = NULL;
+    json_object_foreach(json_object_get(job->record, "pointsTo"), address, value)
+    {
+        if (any_type ||
+            json_equal(json_object_get(stored, address), json_object_get(job->record, "type"))) {
+            (void)json_object_del(reachable, address);
+        }
+    }
+    if (json_object_size(reachable) < json_object_size(stored)) {
+        (void)json_object_set(job->changes, ACME_REACHABLE_ID, reachable);
+    }
+    json_decref(reachable);
+}
+
 void job_learn_addresses(struct acme_job *job)
 {
     json_t *addresses = json_object_get(job->record, "pointsTo");
@@ -204,7 +226,12 @@ void job_learn_addresses(struct acme_job *job)
         json_t *reachable = value_child(job->changes, ACME_REACHABLE_ID);
         (void)json_object_update(reachable,
                                  json_object_get(job->acme->records.by_id, ACME_REACHABLE_ID));
-        (void)json_object_update(reachable, addresses);
+        const char *address = NULL;
+        json_t *value = NULL;
+        json_object_foreach(addresses, address, value)
+        {
+            field_set_text(reachable, address, text_at(job->record, "type"));
+        }
         while (json_object_size(reachable) > REACHABLE_MAX) {
             (void)json_object_del(reachable, json_object_iter_key(json_object_iter(reachable)));
         }

@@ -7,6 +7,7 @@
 #include "node/control/acme/schedule.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_tls.h"
+#include "proto/validate/route_address.h"
 
 enum {
     SLICE_MS = 5,
@@ -56,14 +57,19 @@ void acme_host_touch(struct acme *acme, const char *name, const char *namespace_
 void acme_host_marked(void *acme, const char *name)
 {
     struct acme *self = acme;
+    acme_forget_claims(self);
     if (self->routes == NULL && self->hosts == NULL) {
         return;
     }
     acme_host_touch(self, name, NULL);
     char wildcard[NAME_LONG_MAX_BYTES + 2];
     (void)snprintf(wildcard, sizeof(wildcard), "*%s", name + strcspn(name, "."));
-    if (find_host(self, wildcard) != NULL) {
-        acme_host_touch(self, wildcard, NULL);
+    struct acme_host *above = find_host(self, wildcard);
+    if (above != NULL) {
+        /* Its examination reads all hosts, so many changes share one. */
+        uint64_t due_ms = time_mono_ms() + ROUND_MIN_MS;
+        above->has_changed = true;
+        agenda_set(&self->timers, &above->timer, MIN(above->timer.due, due_ms));
     }
 }
 
@@ -97,6 +103,8 @@ static void touch_route(struct acme *acme, struct acme_route *route)
 void acme_route_changed(struct acme *acme, const char *id, const Skein__RouteSpec *spec)
 {
     struct acme_route *route = acme_route_find(acme, id);
+    acme_forget_claims(acme);
+    acme->address_routes -= route != NULL && route->orders_address;
     if (spec == NULL || !acme_is_requested(spec)) {
         if (route != NULL) {
             acme->route_counts[route->state]--;
@@ -116,6 +124,8 @@ void acme_route_changed(struct acme *acme, const char *id, const Skein__RouteSpe
         HASH_ADD_KEYPTR(hh, acme->routes, route->id, (unsigned)len, route);
     }
     route->uses_cluster_ca = !spec->tls->acme;
+    route->orders_address = spec->tls->acme && route_has_address_host(spec);
+    acme->address_routes += route->orders_address;
     touch_route(acme, route);
 }
 
@@ -140,10 +150,14 @@ static void examine_route(struct acme *acme, struct acme_route *route)
 bool acme_host_target(const struct acme *acme, const char *name, const char *namespace_,
                       struct acme_target *ret_target)
 {
+    /* The routes of one table and one kind of CA have the same result. */
+    const struct host *tried[2] = {NULL, NULL};
     ACME_EACH_ROUTE(acme->control->routing, name, entry)
     {
         const struct acme_route *route = entry->admitted ? acme_route_find(acme, entry->id) : NULL;
-        if (route != NULL && strcmp(route->namespace_, namespace_) == 0) {
+        if (route != NULL && !entry->refused && tried[route->uses_cluster_ca] != entry->host &&
+            strcmp(route->namespace_, namespace_) == 0) {
+            tried[route->uses_cluster_ca] = entry->host;
             acme_target_of(acme, route->id, name, ret_target);
             if (ret_target->denial == NULL) {
                 return true;

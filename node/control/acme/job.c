@@ -310,8 +310,12 @@ static json_t *set_order_retry(const struct acme_job *job, uint64_t delay_ms)
         }
     }
     /* Another CA helps against outages and rate limits, but not against a host that fails. */
-    bool is_outage = session->failure != ACME_REJECTED && session->failure != ACME_UNVALIDATED &&
-                     (field_number(retry, "failures") > 1 || asked_ms > LONG_PAUSE_MS);
+    bool is_temporary = session->failure != ACME_REJECTED && session->failure != ACME_UNVALIDATED;
+    if ((is_limited || is_temporary) && !job->has_dns_error && job->issuer == job->acme->issuers) {
+        field_set_number(retry, "firstCaFailed", 1);
+    }
+    bool is_outage =
+        is_temporary && (field_number(retry, "failures") > 1 || asked_ms > LONG_PAUSE_MS);
     if (is_limited || is_outage) {
         field_set_number(retry, "otherAt",
                          job->issuer == job->acme->issuers ? 0 : now_ms + delay_ms);
@@ -359,6 +363,7 @@ void job_fail_order(struct acme_job *job)
         field_set_text(validation, type, session->error);
         count_validation(job, false);
         const char *next = next_challenge(job, failures);
+        job_forget_addresses(job, next == NULL || !is_first);
         if (next != NULL) {
             field_set_text(job->record, "type", next);
             delay_ms = is_first ? 0 : delay_ms;
@@ -479,7 +484,12 @@ static void begin_order(struct acme_job *job)
     field_set_text(job->record, "type", job->challenge);
     record_drop_order(job->record);
     json_t *changes = json_object();
-    if (!job->is_exempt) {
+    if (job->is_prepaid) {
+        /* This step can run twice, so it counts from the stored record. */
+        const json_t *stored = json_object_get(job->acme->records.by_id, job->record_id);
+        field_set_number(job->record, "prepaid", field_number(stored, "prepaid") + 1);
+    } else if (!job->is_exempt) {
+        (void)json_object_del(job->record, "prepaid");
         acme_quota_charge(job->acme, job->namespace_, changes);
     }
     if (!job->is_exempt || !job->has_window) {
@@ -548,6 +558,7 @@ void acme_job_start_renewal_check(struct acme *acme, struct acme_issuer *issuer,
 static void describe_predecessor(struct acme_job *job, const struct acme_target *target)
 {
     job->is_exempt = target->is_exempt;
+    job->is_prepaid = target->is_prepaid;
     job->renew_ms = target->renew_ms;
     job->not_after_ms = target->not_after_ms;
     job->has_window = target->issued_by == target->issuer && field_exists(target->renewal, "start");

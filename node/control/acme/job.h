@@ -35,6 +35,7 @@ struct acme_job {
     bool may_be_unwanted; /* the host has been examined since the last step */
     bool has_window;      /* the CA has suggested the renewal, so its limits do not count it */
     bool is_exempt;       /* from the quota */
+    bool is_prepaid;
     bool uses_dns;
     bool may_skip_dns;   /* another type of challenge may be tried first */
     bool is_first_write; /* no earlier attempt can have written the TXT value */
@@ -78,6 +79,9 @@ uint64_t job_outage_interval(const struct acme_job *job);
 json_t *job_set_retry(const struct acme_job *job, uint64_t delay_ms);
 /* After a successful order, remembers the addresses that the check had wrongly refused. */
 void job_learn_addresses(struct acme_job *job);
+/* After a failed validation, forgets those of the host that had passed with the same type of
+ * challenge, or with `any_type` all of them. */
+void job_forget_addresses(struct acme_job *job, bool any_type);
 
 /* ---- steps ---- */
 

@@ -15,6 +15,7 @@
 
 enum { DEFAULT_RETRY_MS = 5 * 60 * 1000 };
 enum { EXPIRED_ATTEMPTS = 3 /* later attempts for an expired certificate use the quota */ };
+enum { PREPAID_ORDERS_MAX = 2 /* one more at the first CA, and one at the fallback */ };
 
 const char *const acme_challenge_types[] = {ACME_HTTP_01, ACME_TLS_ALPN_01, ACME_DNS_01};
 
@@ -131,8 +132,7 @@ static void select_provider(const struct acme *acme, struct acme_target *target)
     const char *denial = NULL;
     const Skein__AcmeDns *provider =
         acme_dns_select(config, target->namespace_, target->host, &denial);
-    if (provider != NULL &&
-        !acme_holds_claim(acme->control->routing, target->route_id, target->host)) {
+    if (provider != NULL && !acme_holds_claim(acme, target->route_id, target->host)) {
         denial = "another namespace has the oldest claim on this host, and only it may use DNS-01";
     } else if (provider != NULL && target->host[0] == '*') {
         denial = wildcard_denial(acme->wildcards, config, target->namespace_, target->host, false);
@@ -201,6 +201,9 @@ static void select_issuer(const struct acme *acme, struct acme_target *target)
         }
     }
     target->is_exempt = target->resumes || renews;
+    target->is_prepaid = acme->issuer_count > 1 &&
+                         integer_at(target->record, "retry.firstCaFailed") != 0 &&
+                         field_number(target->record, "prepaid") < PREPAID_ORDERS_MAX;
 }
 
 void acme_target_of(const struct acme *acme, const char *route_id, const char *host,
@@ -213,7 +216,7 @@ void acme_target_of(const struct acme *acme, const char *route_id, const char *h
         target->denial = ACME_NO_CA_TEXT;
         return;
     }
-    target->denial = acme_route_denial(acme->control->routing, route_id, host, &target->host);
+    target->denial = acme_route_denial(acme, route_id, host, &target->host);
     if (target->denial != NULL) {
         return;
     }
@@ -321,7 +324,8 @@ uint64_t acme_handovers_to_self(const struct acme *acme)
 {
     const Skein__Acme *config = acme->config;
     bool needs_issuers = config != NULL && (config->fallback != NULL || config->profile != NULL ||
-                                            config->check_hosts || config->has_account_orders);
+                                            config->check_hosts || config->has_account_orders ||
+                                            acme->address_routes > 0);
     if (config == NULL || (config->n_dns == 0 && !needs_issuers)) {
         return 0;
     }

@@ -15,6 +15,7 @@ enum {
     ORDER_SPACING_MS = 60, /* Let's Encrypt allows an address 20 new nonces per second */
     BUSY_WAIT_MS = 20,
     PAUSE_POLL_MS = 100,
+    SLOW_YIELD_MS = 250,
     ATTEMPTS_PER_TURN = 32,
 };
 
@@ -96,8 +97,8 @@ static struct acme_lane *lane_of(struct acme *acme, const struct acme_plan *plan
 {
     struct acme_lane *lane = NULL;
     char key[sizeof(lane->key)];
-    (void)snprintf(key, sizeof(key), "%c%d%s", 'a' + plan->work, plan->target.uses_dns,
-                   plan->target.namespace_);
+    (void)snprintf(key, sizeof(key), "%c%d%d%s", 'a' + plan->work, plan->target.uses_dns,
+                   plan->target.is_prepaid, plan->target.namespace_);
     HASH_FIND_STR(acme->lanes, key, lane);
     if (lane == NULL) {
         lane = mem_new(sizeof(*lane));
@@ -184,10 +185,15 @@ static uint64_t lane_wait(const struct acme *acme, const struct acme_plan *plan)
         return 0;
     }
     if (plan->work != ACME_WORK_SLOW) {
-        return acme_quota_wait(acme, target->namespace_, time_wall_ms());
+        return target->is_prepaid ? 0 : acme_quota_wait(acme, target->namespace_, time_wall_ms());
     }
-    if (now_ms < acme->next_slow_order_ms) {
-        return acme->next_slow_order_ms - now_ms;
+    /* A namespace that has had its turn lets the others go first. */
+    uint64_t turn_ms = acme->next_slow_order_ms;
+    if (turn_ms != 0 && field_exists(acme->slow_round, target->namespace_)) {
+        turn_ms += SLOW_YIELD_MS;
+    }
+    if (now_ms < turn_ms) {
+        return turn_ms - now_ms;
     }
     return acme_quotas_have_slack(acme, target) ? 0 : acme_retry_interval(acme->config);
 }
@@ -214,6 +220,10 @@ static void try_lane(struct acme *acme, const struct acme_lane *lane)
     }
     if (work == ACME_WORK_SLOW && !plan.target.is_exempt) {
         acme->next_slow_order_ms = now_ms + acme_retry_interval(acme->config);
+        if (field_exists(acme->slow_round, plan.target.namespace_)) {
+            (void)json_object_clear(acme->slow_round);
+        }
+        (void)json_object_set_new(acme->slow_round, plan.target.namespace_, json_true());
     }
     plan.work = ACME_WORK_NONE;
     acme_queue_set(acme, host, &plan);

@@ -7,7 +7,7 @@
  *   quota/NAMESPACE      used (thousandths of an order), at
  *   orders/DIGEST        the same for an account
  *   limit/DIGEST/DOMAIN  until: a rate limit of the CA; without a domain, that of the account
- *   reachable            {address: true} for those that failed our check but passed the CA's
+ *   reachable            {address: type of challenge}: it failed our check but passed the CA's
  *   cluster-ca/ID        id, number, created, subject, names, chain, key: a root
  *   host/NAMESPACE/HOST  namespace, host, type (of challenge), unusedSince, replaces,
  *                        pointsTo {address: true}, check {since, error} (of acme.checkHosts),
@@ -32,6 +32,7 @@
  * A host or txt has commandOutput after acme.dnsCommand has failed; tenants never see it.
  * retry.otherAt is when the other CA may get the host's order, and retry.isLong means that the CA
  * has asked the account for a long pause, or has not responded in time.
+ * After retry.firstCaFailed, a few orders cost the namespace nothing; `prepaid` counts them.
  * retry.validation maps challenge types to their last errors.
  *
  * Version 0.2 keeps members that it does not know, and ignores records without `host`.

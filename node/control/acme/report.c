@@ -28,7 +28,7 @@ static void add_waits(const struct acme *acme, const struct acme_target *target,
     if (!target->is_exempt) {
         uint64_t end_ms = acme_limit_time(acme, target->issuer, target->host, &cause);
         uint64_t quota_ms = now_ms + acme_quota_wait(acme, target->namespace_, now_ms);
-        if (quota_ms >= end_ms) {
+        if (quota_ms >= end_ms && !target->is_prepaid) {
             end_ms = quota_ms;
             cause = "the namespace has used its quota of orders (Settings.acme.namespaceOrders)";
         }

@@ -8,7 +8,9 @@
 #include "node/control/routing/routing_tls.h"
 
 #include "node/base/hash.h"
+#include "node/base/host_address.h"
 #include "node/base/mem.h"
+#include "node/proxy/api/proxy_address_hosts.h"
 #include "node/proxy/api/proxy_on_demand.h"
 #include "proto/validate/rate_limit.h"
 #include "proto/validate/route_auth.h"
@@ -127,6 +129,17 @@ static struct forward_set *take_set(struct routing_shards *sharding, uint64_t ma
     return forward_take(sharding->forward, &place);
 }
 
+static int publish_address(struct routing *routing, const struct host *host, uint64_t table,
+                           bool is_served, struct err_info *err)
+{
+    struct proxy_rule rule = {.path = "/", .exposure = PROXY_NOT_EXPOSED};
+    if (is_served && host_address_obstacle(host) == NULL) {
+        rule.route = host_tls_decider(host)->id;
+    }
+    return proxy_host_set(routing->proxy, proxy_address_table(table), host->name, &rule,
+                          rule.route != NULL ? 1 : 0, NULL, err);
+}
+
 /* As host_publish, and removes the local copies that `set` has not replaced. */
 static int publish(struct routing *routing, struct host *host, host_setter set, void *arg,
                    bool sets_copy, struct err_info *err)
@@ -143,6 +156,9 @@ static int publish(struct routing *routing, struct host *host, host_setter set, 
         }
     }
     host->has_local_copy = sets_copy || (had_copy && rc != RC_OK);
+    if (rc == RC_OK && host_address_parse(host->name, NULL)) {
+        rc = publish_address(routing, host, ids[0], set != NULL, err);
+    }
     return rc;
 }
 

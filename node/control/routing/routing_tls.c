@@ -3,9 +3,11 @@
  */
 #include "node/control/routing/routing_tls.h"
 
+#include "node/base/host_address.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
 #include "node/proxy/quic/proxy_http3.h"
@@ -25,8 +27,7 @@ static bool uses_acme(const struct routing *routing, const struct route *route)
 
 static bool is_terminated(const struct route *route)
 {
-    return (route->excluded & BUILTIN_HTTPS) == 0 &&
-           route_tls_terminates(route_spec(route_object(route))->tls);
+    return (route->excluded & BUILTIN_HTTPS) == 0 && route->terminates_tls;
 }
 
 static bool is_passed(const struct route *route)
@@ -463,6 +464,48 @@ static const char *choose_connection_group(struct host *host)
     return group;
 }
 
+/* Those who may write a route for `*`. The mark of a Policy does not count. */
+static bool is_from_operator(const struct route *route)
+{
+    const struct object *object = route_object(route);
+    const Skein__Metadata *metadata =
+        (route->is_packed ? objects_stored(object) : object)->message->metadata;
+    return metadata->has_written_by &&
+           (metadata->written_by == SKEIN__METADATA__WRITTEN_BY__Admin ||
+            metadata->written_by == SKEIN__METADATA__WRITTEN_BY__Editor);
+}
+
+const char *host_address_obstacle(const struct host *host)
+{
+    const struct route *decider = host_tls_decider(host);
+    if (decider == NULL || route_tls_relays(route_spec(route_object(decider))->tls)) {
+        return "the host is relayed as a TCP stream";
+    }
+    const struct route *others[] = {oldest(host, names_certificate), oldest(host, sets_http2),
+                                    oldest(host, disables_http3)};
+    bool is_allowed = is_from_operator(decider);
+    for (size_t i = 0; is_allowed && i < ARRAY_LEN(others); i++) {
+        is_allowed = others[i] == NULL || admission_same_namespace(others[i]->id, decider->id) ||
+                     is_from_operator(others[i]);
+    }
+    return is_allowed ? NULL
+                      : "all namespaces share the address, so an admin must apply the routes that "
+                        "decide its TLS settings, with metadata.writtenBy: Admin";
+}
+
+static void warn_of_unselected_address(struct host *host)
+{
+    const char *obstacle =
+        host_address_parse(host->name, NULL) ? host_address_obstacle(host) : NULL;
+    for (struct route *route = host->routes; obstacle != NULL && route != NULL;
+         route = route->next) {
+        if (route->admitted && is_terminated(route)) {
+            warn(route, mem_printf("clients without SNI do not get the certificate of %s: %s",
+                                   host->name, obstacle));
+        }
+    }
+}
+
 /* What the last plan had to say. */
 static void forget_plan(struct host *host)
 {
@@ -515,6 +558,9 @@ void host_tls_plan(struct routing *routing, struct host *host, struct host_tls_p
     }
     settle_losers(routing, host, decider, ret_plan->tls.policy);
     settle_certificate(routing, host, decider, &ret_plan->tls);
+    if (ret_plan->tls.cert != NULL) {
+        warn_of_unselected_address(host);
+    }
     const struct proxy_host_tls *own = &ret_plan->tls;
     char *text =
         policy_warning(routing, own->policy != NULL ? own->policy : routing->tls_policy, own->cert);

@@ -31,6 +31,9 @@ void host_tls_plan(struct routing *routing, struct host *host, struct host_tls_p
 void host_tls_deinit(struct host_tls_plan *plan);
 /* The route that decides the host's TLS policy; NULL if no route terminates TLS. */
 const struct route *host_tls_decider(const struct host *host);
+
+/* For a host that is an IP address: why it may not get clients without SNI (static), or NULL. */
+const char *host_address_obstacle(const struct host *host);
 /* Whether the host's handshakes ask for a client certificate. */
 bool host_has_mtls(const struct routing *routing, const struct host *host);
 /* For a host that terminates TLS: why it is not served over HTTP/3 even if Settings enable that, or

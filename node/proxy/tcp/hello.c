@@ -6,6 +6,7 @@
 #include "node/base/host_address.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/api/proxy_address_hosts.h"
 #include "node/proxy/client/client.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/forwarding.h"
@@ -225,12 +226,14 @@ static void count_if_forwarded(struct worker *worker, uint64_t table, const char
 }
 
 /* A client without a server name belongs to the host of the address that it has connected to, if
- * that host has a certificate for it. Only an owner knows that, so a non-owner forwards. */
+ * an operator wrote that host and it has a certificate for the address. Only an owner knows the
+ * certificate, so a non-owner forwards. */
 static const struct host *find_host(struct worker *worker, uint64_t table, const char *name,
                                     const char *address)
 {
     const struct host *named = hosts_find_tls(&worker->catalog->hosts, table, name);
-    if (address[0] == '\0') {
+    if (address[0] == '\0' ||
+        hosts_find_tls(&worker->catalog->hosts, proxy_address_table(table), address) == NULL) {
         return named;
     }
     const struct host *host = hosts_find_tls(&worker->catalog->hosts, table, address);
