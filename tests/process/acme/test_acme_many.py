@@ -8,6 +8,7 @@ import threading
 
 import pytest
 
+from support import releases
 from support.acme_ca import EAB, Ca, Relay, edit, problem
 from support.acme_nodes import certificate, handshake, reaches, settings, site, start, validate_at
 from support.api import apply
@@ -172,3 +173,73 @@ def test_the_check_holds_hosts_that_point_elsewhere_and_learns_from_the_ca(tmp_p
               and node.api.metric("skein_acme_challenges") == 0, "the others order anyway", 60)
         apply(node, settings(ca, checkHosts=True, retryInterval="1h"), site("nat2"))
         reaches(node, "nat2", "Issued")
+
+
+def test_a_failed_validation_ends_the_trust_in_a_learned_address(tmp_path):
+    with private_network(), contextlib.ExitStack() as stack:
+        ca, cluster = Ca(tmp_path, stack), Cluster(tmp_path, 1, workers=1)
+        stack.callback(cluster.stop)
+        node = cluster[0]
+        node.program = with_hosts(tmp_path / "skeind", "127.0.0.9 moved.test left.test held.test\n", node.program)
+        validate_at(ca, start(node).wait_ready())
+        apply(node, settings(ca, checkHosts=True, retryInterval="100ms"), site("moved"))
+        reaches(node, "moved", "Issued")
+        until(lambda: node.api.metric("skein_acme_challenges") == 0, "the result is saved", 30)
+        ca.http.target = ca.tls.target = None
+        apply(node, settings(ca, checkHosts=True, retryInterval="1h"), site("left"))
+        reaches(node, "left", "Failed")
+        apply(node, site("held"))
+        reaches(node, "held", "Pending", "may not connect")
+        assert not ca.orders("held.test")
+
+
+def test_namespaces_take_turns_for_hosts_that_fail_the_check(node, ca):
+    ca.intercept = refuse_orders(problem(400, "rejectedIdentifier", "no"))
+    hosts = {f"127.7.{team}.{i}": f"team{team}" for team in range(3) for i in range(1, 9)}
+    apply(node, settings(ca, checkHosts=True, retryInterval="400ms", namespaceOrders=1000),
+          *(site(host.replace(".", "-"), team, host=host) for host, team in hosts.items()))
+
+    def two_fair_rounds():
+        teams = [team for request in ca.requests for host, team in hosts.items() if f'"{host}"' in request.payload]
+        return any(len(set(teams[i:i + 3])) == len(set(teams[i + 3:i + 6])) == 3 for i in range(len(teams)))
+
+    until(two_fair_rounds, "each namespace orders once in a round", 60, 0.2)
+
+
+def test_an_outage_of_the_first_ca_leaves_quota_for_the_second(node, ca, tmp_path):
+    with contextlib.ExitStack() as stack:
+        second = Ca(tmp_path, stack)
+        validate_at(second, node)
+        fallback = {name: second.settings[name] for name in ("directory", "ca", "eab")}
+        ca.intercept = refuse_orders(problem(500, "serverInternal", "down", "60"))
+        apply(node, settings(ca, retryInterval="100ms", namespaceOrders=2, fallback=fallback), site("a"), site("b"))
+        for name in "ab":
+            assert reaches(node, name, "Issued")["issuer"] == fallback["directory"]
+        apply(node, site("excess"))
+        reaches(node, "excess", "Pending", "namespaceOrders")
+
+
+@pytest.mark.latest_release
+def test_a_newer_node_takes_over_the_orders_for_an_address(tmp_path, ca):
+    with contextlib.ExitStack() as stack:
+        cluster = Cluster(tmp_path, 2, workers=1)
+        stack.callback(cluster.stop)
+        start(cluster[0])
+        start(cluster[1], [cluster[0].gossip_address])
+        cluster.wait_ready()
+        validate_at(ca, cluster[0])
+        apply(cluster[0], settings(ca, retryInterval="100ms"), site("address", host="127.0.0.1"))
+        reaches(cluster[0], "address", "Issued")
+        new, old = sorted(cluster, key=lambda node: node.name == ordering_node(cluster[0]))
+        old.stop()
+        old.program = releases.skeind_of(releases.FOURTH)
+        start(old, [new.gossip_address]).wait_ready()
+        cluster.wait_members()
+        validate_at(ca, new)
+        until(lambda: ordering_node(old) == ordering_node(new) == new.name, "the newer node orders", 60)
+        new.api.delete("certificates", "acme.127.0.0.1")
+        reaches(new, "address", "Issued")
+
+
+def ordering_node(node):
+    return node.api.get("settings", "default", None)["status"]["acmeNode"]

@@ -8,12 +8,15 @@ from ipaddress import ip_network
 import pytest
 from cryptography import x509
 
+from support import releases
 from support.acme_nodes import certificate, handshake, reaches, site
 from support.api import apply, policy
 from support.cluster import Cluster, skeinctl
+from support.large_cluster import cpu_seconds
 from support.netns import private_network
 from support.pki import Pki
 from support.ports import free_port
+from support.tenants import tenant_headers
 from support.wait import until
 
 
@@ -159,3 +162,78 @@ def test_invalid_input(cluster):
                              (private("a", host="*"), "one label"), (private("a", host="::1"), "[::1]")):
         assert message in apply(cluster[0], invalid, expect=422).text
     assert "Settings.clusterCa is not set" in apply(cluster[0], private("a")).text
+
+
+def address_site(folder, **spec):
+    return (certificate("ip", Pki(folder).leaf("router", "127.0.0.1"), namespace="team"),
+            site("ip", "team", {"acme": False, "profile": "Modern"}, **spec))
+
+
+def test_only_an_admin_gives_a_route_the_clients_without_a_server_name(cluster, tmp_path):
+    node = cluster[0]
+    default, tenant = handshake(node, None), tenant_headers(node, "team")
+    for spec in ({"host": "127.0.0.1"}, {"aliases": ["127.0.0.1"]}):
+        pair, route = address_site(tmp_path, **spec)
+        forged = {**route, "metadata": {**route["metadata"], "writtenBy": "Admin"}}
+        assert "an admin must apply" in apply(node, pair, forged, headers=tenant).text
+        node.api.apply(node.ctl("export").stdout)
+        assert handshake(node, None) == default
+        assert "an admin must apply" not in apply(node, route).text
+        assert "unchanged" in apply(node, route).text
+        assert handshake(node, None) != default
+    route["metadata"]["labels"] = {"skein.dev/managed-by": "router"}
+    assert "an admin must apply" in apply(node, route).text
+    assert handshake(node, None) == default
+
+
+@pytest.mark.latest_release
+def test_an_upgrade_gives_no_stored_route_the_clients_without_a_server_name(tmp_path):
+    with private_network():
+        cluster = Cluster(tmp_path, 1, workers=1)
+        try:
+            node, (pair, route) = cluster[0], address_site(tmp_path, host="127.0.0.1")
+            current, node.program = node.program, releases.skeind_of(releases.FOURTH)
+            apply(start(node).wait_ready(), pair, route, headers=tenant_headers(node, "team"))
+            default = handshake(node, None)
+            node.stop()
+            node.program = current
+            assert handshake(start(node).wait_ready(), None) == default
+            route["metadata"]["writtenBy"] = "Admin"
+            apply(node, route)
+            assert handshake(node, None) != default
+        finally:
+            cluster.stop()
+
+
+def cost_of_writes(cluster, batches):
+    before = cpu_seconds(cluster.running())
+    for batch in batches:
+        apply(cluster[0], *batch)
+    cluster[0].api.cluster()
+    return cpu_seconds(cluster.running()) - before
+
+
+@pytest.mark.timing
+@pytest.mark.parametrize("domain", ["test", "other"])
+def test_automatic_certificates_add_little_to_the_cost_of_many_paths(cluster, domain):
+    def paths(name, **tls):
+        return [[site(f"{name}{i}", tls={"acme": False, **tls}, host=f"{name}.test", path=f"/{i}") for i in range(1500)]]
+
+    apply(cluster[0], authority(domain))
+    usual = cost_of_writes(cluster, paths("usual"))
+    cost = cost_of_writes(cluster, paths("automatic", clusterCa=True))
+    assert cost < 3 * usual + 0.3
+
+
+@pytest.mark.timing
+def test_a_wildcard_certificate_adds_little_to_the_cost_of_writes_below_it(cluster):
+    def writes(domain):
+        return [[site(f"{domain}{i}", tls={"acme": False}, host=f"new{i}.{domain}.test")] for i in range(100)]
+
+    apply(cluster[0], authority("test"), private("all", "team", host="*.apps.test"),
+          *(site(f"idle{i}", tls={"acme": False}, aliases=[f"h{i}-{j}.apps.test" for j in range(99)])
+            for i in range(400)))
+    until(lambda: cluster[0].api.metrics()['skein_acme_routes{state="blocked"}'] == 1, "all are examined", 60, 0.2)
+    usual = cost_of_writes(cluster, writes("other"))
+    cost = cost_of_writes(cluster, writes("apps"))
+    assert cost < 3 * usual + 0.3
