@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 #
 # Builds build/skein_VERSION_ARCH.deb for the Debian release that this runs on, and prints its path.
-# With --waf, it builds the package skein-waf instead.
+# The options, which usage() lists, select other packages.
 # It installs missing build dependencies, as root or through sudo. Under sudo, it builds as the calling user.
 set -euo pipefail
 umask 022
@@ -9,6 +9,22 @@ cd "$(dirname "$0")/.."
 # shellcheck source=deploy/packages.sh
 . deploy/packages.sh
 
+usage() {
+    cat >&2 <<END
+usage: deploy/package.sh [--waf | [--tarball] [--rpm] [--cli]] [--suffix +TEXT] [--from DIR] [--output DIR]
+  --waf      the Debian package of skein-waf, instead of that of skein
+  --tarball  an archive for any Linux, with its own libraries and an installer
+  --rpm      the same as an RPM
+  --cli      an archive with skeinctl alone, which needs no installation
+  --suffix   append this to the version
+  --from     package the programs of this build folder, instead of building them
+  --output   write the packages to this folder, instead of build
+Relative paths start at the top of the repository.
+END
+    exit 64
+}
+
+formats=() tools=("${packages_deb[@]}") build='' output=./build
 name=skein component=Unspecified programs=(skeind skeinctl skein-kube) scripts=deploy/debian suffix=
 arguments=("$@")
 while [ $# != 0 ]; do
@@ -18,19 +34,39 @@ while [ $# != 0 ]; do
     elif [ "$1" = --suffix ] && [[ ${2:-} =~ ^[+~][a-z0-9.+~]+$ ]]; then
         suffix=$2
         shift 2
+    elif [[ $1 =~ ^--(tarball|rpm|cli)$ ]]; then
+        formats+=("${1#--}") tools+=("${packages_portable[@]}")
+        [ "$1" != --rpm ] || tools+=("${packages_rpm[@]}")
+        shift
+    elif [ "$1" = --from ] && [ -n "${2:-}" ]; then
+        build=$2
+        shift 2
+    elif [ "$1" = --output ] && [ -n "${2:-}" ]; then
+        output=$2
+        shift 2
     else
-        echo "usage: deploy/package.sh [--waf] [--suffix +TEXT]    (the suffix is appended to the version)" >&2
-        exit 64
+        usage
     fi
 done
+[ $name = skein ] || [ ${#formats[@]} = 0 ] || usage
+if ! command -v dpkg-query >/dev/null; then
+    echo "Packages are built on Debian; docs/start/other-linux.md shows how to use a container." >&2
+    exit 1
+fi
 
-packages_need "${packages_build[@]}" "${packages_deb[@]}" >&2
+packages_need "${packages_build[@]}" "${tools[@]}" >&2
 continue_as_sudo_user deploy/package.sh "${arguments[@]}"
-cmake --preset release >&2
-cmake --build --preset release --target "${programs[@]}" >&2
+if [ -z "$build" ]; then
+    build=build/release
+    cmake --preset release >&2
+    cmake --build --preset release --target "${programs[@]}" >&2
+fi
 
-version=$("build/release/${programs[0]}" --version)
+version=$("$build/${programs[0]}" --version)
 version=${version#* }$suffix
+mkdir -p "$output"
+[ ${#formats[@]} = 0 ] || exec deploy/portable/build.sh "$build" "$output" "$version" "${formats[@]}"
+
 architecture=$(dpkg --print-architecture)
 maintainer="${DEBFULLNAME:-Local Skein build} <${DEBEMAIL:-unset@example.org}>"
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
@@ -40,7 +76,7 @@ work=$PWD/build/package
 root=$work/debian/$name
 doc=$root/usr/share/doc/$name
 rm -rf "$work"
-DESTDIR=$root cmake --install build/release --prefix /usr --component $component >/dev/null
+DESTDIR=$root cmake --install "$build" --prefix /usr --component $component >/dev/null
 mkdir -p "$doc"
 
 # Debian's conventions. Debian 12 still wants units in /lib.
@@ -79,6 +115,6 @@ zcat "$doc/changelog.gz" >"$work/debian/changelog"
 (cd "$work" && dpkg-shlibdeps "$root"/usr/bin/* &&
     dpkg-gencontrol -p$name -P"$root" -Vskein:Maintainer="$maintainer" -Vskein:Library="$library")
 
-package=build/${name}_${version}_$architecture.deb
+package=$output/${name}_${version}_$architecture.deb
 dpkg-deb --root-owner-group --build "$root" "$package" >&2
-echo "./$package"
+echo "$package"

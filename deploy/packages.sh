@@ -11,6 +11,8 @@ packages_build+=(libngtcp2-dev libnghttp3-dev) # only for HTTP/3
 packages_demo=("${packages_build[@]}" nginx curl procps)
 packages_build+=(g++ libjemalloc-dev libmodsecurity-dev modsecurity-crs) # only for skein-waf
 packages_deb=(dpkg-dev)
+packages_portable=(patchelf)
+packages_rpm=(rpm)
 packages_test=(libcmocka-dev python3-pytest python3-pytest-xdist python3 git curl nginx procps valgrind strace
     iproute2 nftables nghttp2-client python3-hpack openssl chromium python3-yaml python3-cryptography
     haproxy libnginx-mod-stream libfaketime dnsmasq-base python3-grpcio python3-websockets systemd)
@@ -26,7 +28,7 @@ packages_gate=(ccache clang clang-format clang-tidy shellcheck flake8 mypy eslin
 packages_ci=(npm ansible-core lexicon caddy)
 packages_ci+=(apache2-bin busybox docker-registry dpkg-dev libapache2-mod-svn mosquitto prometheus skopeo subversion)
 packages_long=(libclang-rt-dev testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
-packages_long+=(postgresql bird2)
+packages_long+=(postgresql bird2 "${packages_portable[@]}" "${packages_rpm[@]}")
 packages_long+=(libcjose-dev) # to build 0.2
 packages_long+=(gcc-aarch64-linux-gnu g++-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 packages_bench=(haproxy wrk apache2-utils nghttp2-client nginx libnginx-mod-stream python3 python3-cryptography

@@ -20,8 +20,8 @@ sys.path[:0] = [str(TOP / "tests"), str(TOP / "tests/structure")]
 import rules  # noqa: E402
 
 FLOOR_PERCENT = 70
-# Only a build without HTTP/3 compiles this file, and the cov preset builds the code that it replaces.
-NOT_BUILT = "node/proxy/quic/quic_absent.c"
+# Only a build without HTTP/3 compiles the first file, and only the portable packages have the second.
+NOT_BUILT = ("node/proxy/quic/quic_absent.c", "node/app/portable_host.c")
 
 
 def measure(build, top, sources):
@@ -114,7 +114,7 @@ def main():
                         help="report the parsers, from the counters of tests/fuzz/run.sh coverage")
     options = parser.parse_args()
     sources = [path for path in rules.sources(rules.load(TOP), ".c") if path.startswith(tuple(options.only))
-               and path != NOT_BUILT]
+               and path not in NOT_BUILT]
     if not sources:
         parser.error("--only matches no source file")
     if options.parsers:

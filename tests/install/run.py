@@ -65,6 +65,15 @@ class Release:
         system.boot()
         assert (system.files / "passed").exists()
 
+    def portable(self):
+        """Each release can build these packages. test_portable.py examines them."""
+        self.builder.run("cd /src; rm -rf /portable; deploy/package.sh --tarball --rpm --cli --output /portable")
+        system = self.bare.derive(self.folder / "portable")
+        for path in self.builder.files.glob("portable/*.tar.gz"):
+            system.copy(path, "/")
+            system.run(f"tar -xf {path.name}")
+        system.run("skein-*/install.sh; skein-kube --version; skeinctl-*/skeinctl help", offline=True)
+
     def source(self):
         system = self.builder.derive(self.folder / "source")
         system.install("busybox systemd-standalone-sysusers")
@@ -73,7 +82,7 @@ class Release:
 
 
 def main():
-    steps = ("build", "lintian", "package", "systemd", "source")
+    steps = ("build", "lintian", "package", "systemd", "source", "portable")
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--release", choices=RELEASES, nargs="+", default=RELEASES)
     parser.add_argument("--step", choices=steps, nargs="+", default=steps)

@@ -41,6 +41,13 @@ fi
 [ -n "${SKEIN_KUBE_BIN:-}" ] || conda kubernetes kubernetes-server kubernetes-client kubernetes-helm etcd || exit
 [ "$mode" != merge ] || exit 0
 
+if [ "$mode" = long ]; then
+    conda sysroot sysroot_linux-64=2.28 || exit
+    # It conflicts with the package busybox, so it is only unpacked.
+    [ -d build/busybox-static ] || (cd build && apt-get download busybox-static &&
+        dpkg-deb -x busybox-static_*.deb busybox-static && rm busybox-static_*.deb) || exit
+fi
+
 node_modules oidc-provider oidc-provider@8.8.1 || exit # version 9 needs a newer Node.js than Debian 12 has
 node_modules http-cache-tests http-cache-tests@0.4.5 || exit
 # Later versions of swagger-typescript-api fail on Node.js 18. --before keeps its dependencies from changing.

@@ -125,6 +125,7 @@ def long():
         PROXYCHECK,
         Section("proxycheck-non-owner", "proxycheck", "release", "tests/proxycheck/run.sh --non-owner"),
         Section("fuzz-corpora-valgrind", CTEST, "release", "tests/fuzz/run.sh memcheck build/release"),
+        Section("portable-packages", "install", "release", "pytest tests/install/test_portable.py"),
         Section("bare-debian-12-and-13", "install", "", "tests/install/run.py"),
         Section("image-and-chart-kubelet", "kubelet kube install net", "", "tests/kubelet/run.py"),
         Section("arm64-under-qemu-user", "arm64 install", "",

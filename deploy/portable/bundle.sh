@@ -1,0 +1,69 @@
+# shellcheck shell=bash
+#
+# Gives programs their own copies of this system's libraries. Sourced by build.sh.
+
+# packages_of FILE...: prints each file's name and package. dpkg may know a path from before the merge of /usr.
+packages_of() {
+    local file paths owners package
+    mapfile -t paths < <(realpath "$@")
+    owners=$(dpkg-query -S "${paths[@]}" "${paths[@]#/usr}" 2>/dev/null || true)
+    for file; do
+        package=$(awk -v path="$(realpath "$file")" '$2 == path || "/usr" $2 == path { print $1; exit }' <<<"$owners")
+        [ -n "$package" ] || { echo "$file belongs to no Debian package, so its licence is unknown" >&2 && return 1; }
+        echo "${file##*/} ${package%:}"
+    done
+}
+
+# licences_in COPYRIGHT-FILE
+licences_in() {
+    local names
+    names=$(sed -n 's/^License: *//p' "$1")
+    [ -n "$names" ] || names=$(grep -oP 'common-licenses/\K[\w.-]*\w' "$1" || true)
+    grep -q '^Format:' "$1" || names+=$'\nother terms: see the text'
+    sed '/^$/d' <<<"$names" | sort -u | paste -sd ';' | sed 's/;/; /g'
+}
+
+# list_library TREE NAME PACKAGE
+list_library() {
+    local copyright=/usr/share/doc/${3%:*}/copyright
+    cp "$copyright" "$1/licenses/${3%:*}"
+    dpkg-query -W -f "$2"'\t${Package}\t${Version}\t${source:Package}=${source:Version}\t' "$3"
+    licences_in "$copyright"
+}
+
+# bundle_libraries TREE PROGRAM...: fills TREE/lib, TREE/licenses and TREE/LIBRARIES.txt.
+bundle_libraries() {
+    local tree=$1 files name needed package
+    mkdir -p "$tree/lib" "$tree/licenses"
+    strip "${@:2}"
+    # glibc loads libgcc for backtraces. skeind loads libcurl, which skeinctl brings along.
+    cc -O2 -s -D_GNU_SOURCE -fstack-protector-strong -fPIC -shared -Wl,-z,relro,-z,now,--no-as-needed \
+        -o "$tree/lib/libskein-host.so" node/app/portable_host.c -lcrypto -lgcc_s
+    needed=$(env -u LD_LIBRARY_PATH -u LD_PRELOAD ldd "${@:2}" "$tree/lib/libskein-host.so")
+    ! grep 'not found' <<<"$needed" >&2 || return 1
+    mapfile -t files < <(grep -oP '/\S+(?= \(0x)' <<<"$needed" | sort -u)
+    install -m 755 "${files[@]}" "$tree/lib/"
+    cp -RL /usr/share/common-licenses "$tree/licenses/"
+    sed '/^$/,$d' deploy/debian/copyright >"$tree/licenses/skein"
+    {
+        echo "# Unmodified libraries of Debian $(cat /etc/debian_version). \"apt-get source SOURCE\" fetches their source."
+        echo "# LICENCES covers the whole source package; licenses/PACKAGE has the texts and says which applies."
+        printf '# LIBRARY\tPACKAGE\tVERSION\tSOURCE\tLICENCES\n'
+        packages_of "${files[@]}" | while read -r name package; do
+            list_library "$tree" "$name" "$package"
+        done
+        list_library "$tree" '(compiled in)' uthash-dev
+        list_library "$tree" '(compiled in)' libjs-chart.js
+    } >"$tree/LIBRARIES.txt"
+    if readelf -d "$tree"/lib/*.so* | grep -E '\((RUNPATH|RPATH)\)' >&2; then
+        echo "A library has this search path of its own, so it would load the host's libraries." >&2
+        return 1
+    fi
+}
+
+# use_libraries PROGRAM FOLDER. Unlike DT_RUNPATH, DT_RPATH comes before LD_LIBRARY_PATH and also applies
+# to indirect dependencies. patchelf 0.14 can damage a file if one call makes several changes.
+use_libraries() {
+    patchelf --add-needed libskein-host.so "$1"
+    patchelf --force-rpath --set-rpath "$2" "$1"
+}
