@@ -14,13 +14,21 @@ packages_of() {
     done
 }
 
-# licences_in COPYRIGHT-FILE
-licences_in() {
-    local names
-    names=$(sed -n 's/^License: *//p' "$1")
-    [ -n "$names" ] || names=$(grep -oP 'common-licenses/\K[\w.-]*\w' "$1" || true)
-    grep -q '^Format:' "$1" || names+=$'\nother terms: see the text'
-    sed '/^$/d' <<<"$names" | sort -u | paste -sd ';' | sed 's/;/; /g'
+# licence_of LIBRARY COPYRIGHT-FILE: the licence of "Files: *", except where the file is free text or the
+# library differs from the rest of its source package.
+licence_of() {
+    case ${1%%.so*} in
+    ld-* | libc | libm | libresolv | libcrypt | libgcrypt | libgnutls | libtasn1 | librtmp) echo LGPL-2.1+ ;;
+    libapr-1 | libaprutil-1) echo Apache-2.0 ;;
+    libcares | libcom_err | lib*krb5* | libk5crypto) echo MIT ;;
+    libgcc_s) echo 'GPL-3+ with the GCC Runtime Library Exception' ;;
+    libidn2) echo 'LGPL-3+ or GPL-2+' ;;
+    libkeyutils) echo LGPL-2+ ;;
+    liblz4) echo BSD-2-clause ;;
+    libuuid) echo BSD-3-clause ;;
+    *) awk '/^Files:/ { files = 1 } files && sub(/^License: */, "") { name = $0; exit }
+            END { print name ? name : "see the text" }' "$2" ;;
+    esac
 }
 
 # list_library TREE NAME PACKAGE
@@ -28,7 +36,7 @@ list_library() {
     local copyright=/usr/share/doc/${3%:*}/copyright
     cp "$copyright" "$1/licenses/${3%:*}"
     dpkg-query -W -f "$2"'\t${Package}\t${Version}\t${source:Package}=${source:Version}\t' "$3"
-    licences_in "$copyright"
+    licence_of "$2" "$copyright"
 }
 
 # bundle_libraries TREE PROGRAM...: fills TREE/lib, TREE/licenses and TREE/LIBRARIES.txt.
@@ -47,8 +55,8 @@ bundle_libraries() {
     sed '/^$/,$d' deploy/debian/copyright >"$tree/licenses/skein"
     {
         echo "# Unmodified libraries of Debian $(cat /etc/debian_version). \"apt-get source SOURCE\" fetches their source."
-        echo "# LICENCES covers the whole source package; licenses/PACKAGE has the texts and says which applies."
-        printf '# LIBRARY\tPACKAGE\tVERSION\tSOURCE\tLICENCES\n'
+        echo "# LICENCE is the main one. licenses/PACKAGE has the full terms, also those of single files."
+        printf '# LIBRARY\tPACKAGE\tVERSION\tSOURCE\tLICENCE\n'
         packages_of "${files[@]}" | while read -r name package; do
             list_library "$tree" "$name" "$package"
         done
