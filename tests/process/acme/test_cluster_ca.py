@@ -217,7 +217,8 @@ def cost_of_writes(cluster, batches):
 @pytest.mark.parametrize("domain", ["test", "other"])
 def test_automatic_certificates_add_little_to_the_cost_of_many_paths(cluster, domain):
     def paths(name, **tls):
-        return [[site(f"{name}{i}", tls={"acme": False, **tls}, host=f"{name}.test", path=f"/{i}") for i in range(1500)]]
+        return [[site(f"{name}{i}", tls={"acme": False, **tls}, host=f"{name}.test", path=f"/{i}")
+                 for i in range(1500)]]
 
     apply(cluster[0], authority(domain))
     usual = cost_of_writes(cluster, paths("usual"))
@@ -228,7 +229,7 @@ def test_automatic_certificates_add_little_to_the_cost_of_many_paths(cluster, do
 @pytest.mark.timing
 def test_a_wildcard_certificate_adds_little_to_the_cost_of_writes_below_it(cluster):
     def writes(domain):
-        return [[site(f"{domain}{i}", tls={"acme": False}, host=f"new{i}.{domain}.test")] for i in range(100)]
+        return [[site(f"{domain}{i}", tls={"acme": False}, host=f"new{i}.{domain}.test")] for i in range(200)]
 
     apply(cluster[0], authority("test"), private("all", "team", host="*.apps.test"),
           *(site(f"idle{i}", tls={"acme": False}, aliases=[f"h{i}-{j}.apps.test" for j in range(99)])
