@@ -10,7 +10,6 @@ import subprocess
 TOP = pathlib.Path(__file__).resolve().parents[2]
 CONTAINERFILE = TOP / "deploy/container/Containerfile"
 CACHE = TOP / "build/kubelet"
-TOOLS = CACHE / "tools"
 PACKAGES = ("buildah", "containerd", "runc", "containernetworking-plugins", "busybox-static")
 SKEIN, BUSYBOX = "localhost/skein", "localhost/busybox:1"
 
@@ -25,18 +24,31 @@ def _create_once(folder, create):
     return folder
 
 
-def _unpack(folder):
+def _unpack(folder, packages):
     plan = subprocess.check_output(["apt-get", "install", "--simulate", "--reinstall", "--no-install-recommends",
-                                    *PACKAGES], text=True)
+                                    *packages], text=True)
     subprocess.run(["apt-get", "download", "-qq", *re.findall(r"^Inst (\S+)", plan, re.M)], cwd=folder, check=True)
     for package in folder.glob("*.deb"):
         subprocess.run(["dpkg-deb", "--extract", package, folder], check=True)
         package.unlink()
 
 
-def mount_tools():
-    """A command that adds PACKAGES to /usr of a private mount namespace. Installing them would start a service."""
-    return f"mount -t overlay -o {shlex.quote(f'lowerdir={_create_once(TOOLS, _unpack)}/usr:/usr')} overlay /usr"
+def tools(packages=PACKAGES):
+    """A folder with the files of these packages. Installing them would start a service."""
+    return _create_once(CACHE / "+".join(packages), lambda folder: _unpack(folder, packages))
+
+
+def mount_tools(packages=PACKAGES):
+    """A command that adds the packages to /usr of a private mount namespace."""
+    return f"mount -t overlay -o {shlex.quote(f'lowerdir={tools(packages)}/usr:/usr')} overlay /usr"
+
+
+def base_image(release=None):
+    """The name of the Containerfile's base image, and the folder of a minimal Debian that stands in for it."""
+    name, = set(re.findall(r"^FROM (\S+)", CONTAINERFILE.read_text(), re.M))
+    release = release or re.search(r":([a-z]+)", name)[1]
+    return name, _create_once(CACHE / release, lambda folder: subprocess.run(
+        [TOP / "tests/install/bootstrap.sh", release, folder], check=True))
 
 
 def _buildah(script, **variables):
@@ -58,11 +70,7 @@ def _buildah(script, **variables):
 
 
 def build(archive):
-    """Builds the Containerfile. A minimal Debian from debootstrap stands in for its base image."""
-    base, = set(re.findall(r"^FROM (\S+)", CONTAINERFILE.read_text(), re.M))
-    release = re.search(r":([a-z]+)", base)[1]
-    root = _create_once(CACHE / release, lambda folder: subprocess.run(
-        [TOP / "tests/install/bootstrap.sh", release, folder], check=True))
+    base, root = base_image()
     _buildah("""
         container=$(buildah from $policy scratch)
         buildah add -q "$container" "$ROOT" /
@@ -92,5 +100,5 @@ def prepare(folder, archive, programs=None):
         buildah config --entrypoint '["/busybox", "sleep", "86400"]' --user 65535 "$container"
         buildah commit -q $policy "$container" "docker-archive:$FOLDER/busybox.tar:$BUSYBOX"
     """, ARCHIVE=archive, PROGRAMS=programs or "", FOLDER=folder, SKEIN=SKEIN, BUSYBOX=BUSYBOX,
-             BUSYBOX_FILE=next(_create_once(TOOLS, _unpack).rglob("bin/busybox")))
+             BUSYBOX_FILE=next(tools().rglob("bin/busybox")))
     return [folder / "skein.tar", folder / "busybox.tar"]

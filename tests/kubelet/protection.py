@@ -1,10 +1,14 @@
 #!/usr/bin/python3 -B
-"""Keeps a kubelet from changing the machine. As a program, it runs a command only if that protection is in place."""
+"""Keeps a kubelet or a container engine from changing the machine.
+
+As a program, it runs a command only if that protection is in place.
+"""
 
 import contextlib
 import json
 import os
 import pathlib
+import re
 import stat
 import subprocess
 import sys
@@ -66,8 +70,25 @@ def host_state():
                 state[str(path)] = path.read_text()
     assert all(str(SYSCTL / name) in state for name in WANTED)
     for folder, names, _ in os.walk("/sys/fs/cgroup"):
-        state.update({f"{folder}/{name}": "exists" for name in names if "kube" in name or "k8s" in name})
+        state.update({f"{folder}/{name}": "exists" for name in names if re.search("kube|k8s|docker", name)})
     return state
+
+
+def run_isolated(*command, pass_fds=()):
+    """Runs a command, which must call protect(), in private namespaces. Returns its exit status."""
+    os.environ[HOST_VARIABLE] = json.dumps(namespaces())
+    refusal = subprocess.run([__file__, "true"], capture_output=True, text=True, check=False)
+    assert refusal.returncode != 0 and "refusing to start" in refusal.stderr
+    before = host_state()
+    try:
+        # The shell stays as PID 1, which must reap the orphans of the containers.
+        return subprocess.run(["unshare", "--net", "--pid", "--mount", "--uts", "--ipc", "--propagation=private",
+                               "--fork", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh", *command],
+                              pass_fds=pass_fds, check=False).returncode
+    finally:
+        changes = before.items() ^ host_state().items()
+        assert not changes, f"the machine has changed: {sorted(changes)}"
+        print(f"== {len(before)} settings of the machine are unchanged", flush=True)
 
 
 if __name__ == "__main__":

@@ -6,7 +6,6 @@ private namespaces without a route out, in which the machine's sysctls, sysfs an
 """
 
 import argparse
-import json
 import os
 import subprocess
 import sys
@@ -51,22 +50,6 @@ def run_inside(folder, names):
         raise
 
 
-def run_outside(folder, names):
-    os.environ[protection.HOST_VARIABLE] = json.dumps(protection.namespaces())
-    refusal = subprocess.run([protection.__file__, "true"], capture_output=True, text=True, check=False)
-    assert refusal.returncode != 0 and "refusing to start" in refusal.stderr
-    before = protection.host_state()
-    try:
-        # The shell stays as PID 1, which must reap the orphans of the containers.
-        return subprocess.run(["unshare", "--net", "--pid", "--mount", "--uts", "--ipc", "--propagation=private",
-                               "--fork", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh", __file__,
-                               "--inside", folder, "--scenario", *names], check=False).returncode
-    finally:
-        changes = before.items() ^ protection.host_state().items()
-        assert not changes, f"the machine has changed: {sorted(changes)}"
-        print(f"== {len(before)} settings of the machine are unchanged", flush=True)
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--scenario", choices=SCENARIOS, nargs="+", default=SCENARIOS)
@@ -83,7 +66,7 @@ def main():
     archive = args.image or image.build(image.CACHE / "image.tar")
     with tempfile.TemporaryDirectory(prefix="skein-kubelet.", dir="/var/tmp") as folder:
         image.prepare(Path(folder), archive, args.programs)
-        return run_outside(folder, args.scenario)
+        return protection.run_isolated(__file__, "--inside", folder, "--scenario", *args.scenario)
 
 
 if __name__ == "__main__":

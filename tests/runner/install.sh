@@ -57,4 +57,7 @@ conda apps seaweedfs=4.18 rclone=1.73.3 etcd=3.4.16 code-server=4.114.0 jupyter_
     python=3.12 || exit
 node_modules app-clients mqtt@5.15.0 @modelcontextprotocol/sdk@1.27.1 @jupyterlab/services@7.5.5 \
     --before 2026-03-01 || exit
-[ "$mode" != long ] || conda recipes oauth2-proxy
+[ "$mode" = long ] || exit 0
+
+conda recipes oauth2-proxy || exit
+conda compose docker-compose=5.5.1

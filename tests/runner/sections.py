@@ -128,6 +128,7 @@ def long():
         Section("portable-packages", "install", "release", "pytest tests/install/test_portable.py"),
         Section("bare-debian-12-and-13", "install", "", "tests/install/run.py"),
         Section("image-and-chart-kubelet", "kubelet kube install net", "", "tests/kubelet/run.py"),
+        Section("docker-compose", "docker kubelet install", "", "tests/docker/run.py"),
         Section("arm64-under-qemu-user", "arm64 install", "",
                 "tests/arm64/build.sh && SKEIN_BIN=$PWD/build/arm64/bin SKEIN_TEST_SLOW=6 pytest tests/arm64"),
         Section("without-http3", "no_http3", "no-http3", "pytest tests/no_http3"),
