@@ -24,6 +24,7 @@ services:
     build: {context: ../.., dockerfile: deploy/container/Containerfile}
     entrypoint: [sh, -c, "test -e /etc/skein/cluster.key || skeinctl keygen --out /etc/skein/cluster.key"]
     volumes: ["key:/etc/skein"]
+    tmpfs: [/var/lib/skein] # or each run would leave an anonymous volume
   r1:
     <<: *node
     hostname: r1
