@@ -92,8 +92,13 @@ def cluster_forms():
 def published_ports_serve():
     assert sh(BLOCKS["Route to a container"]).endswith("hello\n")
     wait_served()
+    ctl("r1", "patch settings default -p 'spec: {tls: {http3: true}}' --wait")
     for number in "123":
-        assert f"https://app.localhost:844{number}/" in sh(f"curl -sSI http://app.localhost:808{number}/")
+        url = f"https://app.localhost:844{number}/"
+        assert url in sh(f"curl -sSI http://app.localhost:808{number}/")
+        until(lambda: f'h3=":844{number}"' in sh(f"curl -sSI --cacert ca.pem {url}"), "Alt-Svc has the published port")
+        assert ":status: 200" in sh(f"gtlsclient --exit-on-all-streams-close --sni app.localhost "
+                                    f"127.0.0.1 844{number} {url} 2>&1")
 
 
 def route_follows_the_service():
