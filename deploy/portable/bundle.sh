@@ -22,7 +22,7 @@ licence_of() {
     libapr-1 | libaprutil-1) echo Apache-2.0 ;;
     libcares | libcom_err | lib*krb5* | libk5crypto) echo MIT ;;
     libgcc_s) echo 'GPL-3+ with the GCC Runtime Library Exception' ;;
-    libidn2) echo 'LGPL-3+ or GPL-2+' ;;
+    libidn2 | libunistring) echo 'LGPL-3+ or GPL-2+' ;;
     libkeyutils) echo LGPL-2+ ;;
     liblz4) echo BSD-2-clause ;;
     libuuid) echo BSD-3-clause ;;
