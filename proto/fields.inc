@@ -12,7 +12,7 @@ MESSAGE(metadata,
     FIELD(created, ADVANCED, "0.1", "Set by the server: the time of creation.")
     FIELD(modified, ADVANCED, "0.1", "Set by the server: the time of the last write.")
     FIELD(origin, ADVANCED, "0.1", "Set by the server: the node that accepted the last write.")
-    FIELD(written_by, ADVANCED, "0.2", "Set by the server when a user who is not an admin changes a Backend, an Endpoint, or a Route or Policy with `auth.oidc`.")
+    FIELD(written_by, ADVANCED, "0.2", "Set by the server when a user who is not an admin changes a Backend, an Endpoint, or a Route or Policy with `auth.oidc`. A Route for an IP address gets it from admins too.")
 )
 MESSAGE(timeouts,
     FIELD(connect, ADVANCED, "0.1", "One connection attempt, including its TLS handshake. Default: 5s. Range: 1ms to 24d20h31m23s647ms.", .range_max = 2147483647, .range_min = 1)
