@@ -21,6 +21,7 @@ relabel() { ! has restorecon || restorecon -R "$1" || true; }
 
 # A process whose program cannot be read might use any version.
 is_in_use() {
+    set -- "$(readlink -f "$1")" # /opt may be a link
     grep -ls '^[0-9]* (skein[a-z-]*) [^Z]' /proc/[0-9]*/stat | while read -r stat; do
         readlink "${stat%stat}exe" || echo "$1/"
     done | grep -Fq "$1/"
@@ -66,9 +67,18 @@ create_account() {
         groupadd -f -r skein
         useradd -r -g skein -d /var/lib/skein -s /sbin/nologin skein
     else
+        has adduser || die "there is no useradd or adduser; create the user and group skein first"
         grep -q '^skein:' /etc/group || addgroup -S skein
         adduser -S -D -H -G skein -h /var/lib/skein -s /sbin/nologin skein
     fi
+}
+
+# A node that relies on setcap would take over now, and then fail at its next start.
+keep_capabilities() {
+    [ -n "$previous" ] && has getcap || return 0
+    capabilities=$(cd "$previous/bin" && getcap skeind) || return 0
+    [ -z "$capabilities" ] || setcap "${capabilities#skeind }" "$target/bin/skeind" ||
+        die "cannot give the new skeind the capabilities of the old one"
 }
 
 install_skein() {
@@ -76,13 +86,15 @@ install_skein() {
     partial=$top/versions/partial.$$
     previous=$(readlink $top/current || true)
     trap 'rm -rf "$partial"' EXIT
+    create_account
     is_intact "$target" || copy_version
     "$target/bin/skeind" --version ||
         die "skeind does not run here; is the package for $(uname -m), and is $top mounted without noexec?"
-    create_account
+    keep_capabilities
     $is_rpm || copy_host_files
     ln -sfn "$target" $top/current.new
     mv -fT $top/current.new $top/current
+    echo "Installed the build ${target##*/}."
     "$target/lib/postinst" configure "$previous"
     remove_versions_except "$target" "$previous"
 }

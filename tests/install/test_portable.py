@@ -160,6 +160,7 @@ def test_from_installation_to_removal(host, ca, network, versions, install):
 
 
 def test_a_process_keeps_its_libraries_after_a_failed_upgrade(host, ca, versions):
+    host.sh("mkdir /var/opt; ln -s var/opt /opt")
     by_rpm(host, versions[0])
     set_up(host)
     host.sh("echo 'nonsense: 1' >>/etc/skein/skein.yaml")
@@ -171,6 +172,20 @@ def test_a_process_keeps_its_libraries_after_a_failed_upgrade(host, ca, versions
     host.sh("echo '{kind: VirtualAddress, metadata: {name: v}, spec: {address: 10.0.0.100/24}}' | skeinctl apply -f -")
     until(lambda: host.sh("cat /tmp/hook") == "glibc 2.28\n", "the command runs with the host's glibc", 60)
     assert "as an RPM" in host.sh("/opt/skein/current/install.sh --uninstall", status=1)
+
+
+def test_a_supervised_node_is_not_signalled(host, versions):
+    by_tarball(host, versions[0])
+    host.sh(f"skeinctl init --name old --advertise {GATEWAY}")
+    write(host.root / "runsv", "#!/bin/sh\necho -n runsv >/proc/$$/comm\n"
+                               "skeind --config /etc/skein/skein.yaml\nexit\n", 0o755)
+    host.sh_as(990, "/runsv >>/tmp/log 2>&1 &", ",+net_bind_service")
+    until(lambda: "alive" in host.sh("skeinctl cluster"), "the node starts", 60)
+    assert "Restart skeind" in by_tarball(host, versions[1])
+    host.sh("kill -9 $(pidof runsv); touch /etc/skein/no-upgrade-in-place")
+    assert "Restart skeind" in host.sh("/opt/skein/current/install.sh")
+    assert "+next" not in running_program(host)
+    assert "handing over" in host.sh("rm /etc/skein/no-upgrade-in-place; /opt/skein/current/install.sh")
 
 
 def test_the_installer_refuses_damage_and_reports_fips(host, versions):
@@ -213,9 +228,11 @@ def test_the_service_without_the_system_calls_that_linux_4_18_lacks(network, ver
     by_tarball(machine, versions[0])
     machine.sh(f"skeinctl init --start --advertise {machine.ip} --virtual-address 10.0.0.100")
     machine.sh(f"skeinctl expose app.test {APPLICATION} --wait && systemctl reload skeind")
+    machine.sh("setcap cap_net_bind_service,cap_net_admin,cap_net_raw+ep /opt/skein/current/bin/skeind")
     with traffic("10.0.0.100", "app.test"):
         assert "handing over" in by_tarball(machine, versions[1])
         until(lambda: "+next" in running_program(machine), "the new version runs")
+    assert "cap_net_admin" in machine.sh("getcap /opt/skein/current/bin/skeind")
     by_tarball(machine, None)
     assert "10.0.0.100" not in machine.sh("ip address")
     machine.sh("[ ! -e /opt/skein ] && [ -e /etc/skein/cluster.key ] && ! systemctl is-active skeind")
