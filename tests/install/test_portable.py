@@ -178,7 +178,7 @@ def test_a_supervised_node_is_not_signalled(host, versions):
     by_tarball(host, versions[0])
     host.sh(f"skeinctl init --name old --advertise {GATEWAY}")
     write(host.root / "runsv", "#!/bin/sh\necho -n runsv >/proc/$$/comm\n"
-                               "skeind --config /etc/skein/skein.yaml\nexit\n", 0o755)
+                               "sh -c 'skeind --config /etc/skein/skein.yaml & wait'\nexit\n", 0o755)
     host.sh_as(990, "/runsv >>/tmp/log 2>&1 &", ",+net_bind_service")
     until(lambda: "alive" in host.sh("skeinctl cluster"), "the node starts", 60)
     assert "Restart skeind" in by_tarball(host, versions[1])
