@@ -10,6 +10,7 @@
 #include "node/control/failover/vips_int.h"
 #include "node/vip/link_survey.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -19,6 +20,8 @@ enum {
     SILENCE_MIN_MS = 8000, /* lets the other side of a partition send beacons or release */
     RECENT_MS = 3000,
     ROUND_MS = 500,
+    DOUBTS_MAX = 8,
+    ID_DIGITS = 16,
     MARGIN_MS = 60000, /* for the sides of a partition to notice it */
 };
 
@@ -40,6 +43,7 @@ struct recovery_round {
     uint64_t silence_ms; /* how long a host must be silent */
     bool has_lost_gateway;
     bool hears_members;
+    char doubts[DOUBTS_MAX * ID_DIGITS + 1]; /* the IDs of members that may only be cut off */
 };
 
 void recovery_free(struct recovery *recovery)
@@ -153,6 +157,33 @@ static bool find_address(const struct recovery_round *round, const struct link_s
 
 /* ---- evidence ---- */
 
+/* A node that has just started has not seen the gateway change, and may get no beacons. So the
+ * nodes of one side share their doubts, under the key after those of the links. */
+static const uint8_t doubts_key = LINKS_MAX;
+
+static void add_doubt(struct recovery_round *round, uint64_t member)
+{
+    size_t len = strlen(round->doubts);
+    (void)snprintf(round->doubts + len, sizeof(round->doubts) - len, "%016" PRIx64, member);
+}
+
+static bool is_doubted_by_peer(const struct gossip *core, uint64_t member)
+{
+    char id[ID_DIGITS + 1];
+    (void)snprintf(id, sizeof(id), "%016" PRIx64, member);
+    for (size_t i = 1; i < gossip_member_count(core); i++) {
+        const struct gossip_member *peer = gossip_member_at(core, i);
+        const void *value = NULL;
+        size_t len = 0;
+        if (peer->state == MEMBER_ALIVE &&
+            gossip_fact_find(core, peer->id, FACT_VIP, &doubts_key, 1, &value, &len) &&
+            len >= ID_DIGITS && memmem(value, len, id, ID_DIGITS) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool is_silent(struct recovery_round *round, struct link_survey *link,
                       const struct addr *address, uint64_t member, const char *name)
 {
@@ -162,7 +193,10 @@ static bool is_silent(struct recovery_round *round, struct link_survey *link,
     }
     uint64_t silent_ms = round->now_ms - host->silent_since_ms;
     if (host->has_responded && silent_ms < RECENT_MS) {
-        round->hears_members |= member != 0;
+        if (member != 0) {
+            round->hears_members = true;
+            add_doubt(round, member);
+        }
         return obstruct(round->recovery, name, "still responds on the network, or a proxy does");
     }
     return silent_ms >= round->silence_ms && link->gateway_missed == 0;
@@ -198,6 +232,7 @@ static bool is_gone(struct recovery_round *round, const struct gossip_member *me
         if (link->gateway_changed_ms > member->heard_ms &&
             link->gateway_changed_ms < member->state_since_ms + MARGIN_MS) {
             round->has_lost_gateway = true;
+            add_doubt(round, member->id);
             is_absent = obstruct(recovery, member->name,
                                  "vanished when the gateway changed, so the network may be split");
         }
@@ -208,6 +243,9 @@ static bool is_gone(struct recovery_round *round, const struct gossip_member *me
     }
     if (!version_supports(member->version, CAPABILITY_BEACONS)) {
         return obstruct(recovery, member->name, "is older than 0.5");
+    }
+    if (is_absent && is_doubted_by_peer(round->core, member->id)) {
+        return obstruct(recovery, member->name, "may only be cut off, according to another node");
     }
     return is_absent;
 }
@@ -346,6 +384,10 @@ void recovery_run(struct vips *vips, uint64_t after_ms, struct gossip_now now)
     }
     publish_addresses(&round, now);
     follow_side(&round, recovery->link_count > 0 && survey_members(&round, after_ms, now));
+    if (gossip_fact_set(round.core, FACT_VIP, &doubts_key, 1, round.doubts, strlen(round.doubts),
+                        now) != RC_OK) {
+        log_debug("cannot publish which members may be cut off", "retry_ms=%d", ROUND_MS);
+    }
     for (size_t i = 0; i < recovery->link_count; i++) {
         link_survey_send(recovery->links[i], &recovery->machine);
     }

@@ -1,6 +1,7 @@
 """Half of the members recover an address if the others are gone, and never if they are only cut off."""
 
 import contextlib
+import re
 import time
 
 import pytest
@@ -175,12 +176,25 @@ def test_a_partition_gives_no_evidence(fleet, split, reason, ipv6):
     fleet.settle()
     first, second = halves(fleet)
     split(fleet, first, second)
-    until(lambda: all("2 of 4" in node.warnings() and reason in node.warnings() for node in second),
+    until(lambda: all(re.search(f"2 of 4.*({reason}|according to another node)", node.warnings()) for node in second),
           "the status says what is missing", 30, pause=0.2)
     end = time.monotonic() + SILENCE_S + 2
     while time.monotonic() < end:
         assert all(len(node.members()) == 4 and not node.holds() for node in second)
         time.sleep(0.5)
+
+
+@pytest.mark.scale
+def test_a_process_that_missed_the_split_follows_its_peer(fleet):
+    fleet.begin(2)
+    fleet.grow(2)
+    fleet.settle()
+    first, (witness, new) = halves(fleet)
+    second_gateway(fleet, first, [witness, new])
+    until(lambda: "2 of 4" in witness.warnings() and "gateway changed" in witness.warnings(), "the split shows", 30)
+    new.generations.upgrade()
+    until(lambda: new.holds() or "according to another node" in new.warnings(), "the node decides", 60, pause=0.2)
+    assert len(new.members()) == 4 and not new.holds()
 
 
 @pytest.mark.parametrize("split", [scale(no_gateway), scale(second_gateway)])
