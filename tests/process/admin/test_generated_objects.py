@@ -323,7 +323,7 @@ def test_accepted_objects_are_served_as_reported(make_cluster, pki, origin_port,
     texts = ["localhost", "localhost", "", "/a", "\u00fc\n", "*", f"http://127.0.0.1:{origin_port}"]
     generator = Generator(node.api, seed, hints(pki, origin_port), texts)
     certificates = []
-    for _ in range(3):  # each schema change alters what a seed covers
+    for _ in range(6):  # each schema change alters what a seed covers
         if len(generator.accepted) <= ACCEPTED_PER_MISSED * len(generator.missed()):
             certificates += populate(node.api, generator, sharded=seed % 2 == 1)
     missed = generator.missed()

@@ -82,7 +82,6 @@ def test_a_writer_that_dies_during_the_transfer_leaves_nothing_behind(nodes):
         until(lambda: any(peer.api.metric("skein_gossip_rows_received_total") > count + 200
                           for peer, count in zip(peers, before)), "the transfer has begun", 20)
         writer.kill()
-        gossip_filter.drop()
         until(lambda: all(member["state"] == "dead" for peer in peers for member in peer.api.cluster()["members"]
                           if member["name"] == writer.name), "the writer is dead", 30)
         peers[0].kill()
@@ -91,6 +90,7 @@ def test_a_writer_that_dies_during_the_transfer_leaves_nothing_behind(nodes):
         for peer in peers:
             assert [item["metadata"]["name"] for item in peer.api.list("routes")] == ["later"]
 
+        gossip_filter.drop()  # only now, because the kernel would still send what the dead writer had queued
         gossip_filter.start_marked(writer, nodes.others(writer)).wait_ready()
         wait_served(nodes, "shop.test")
 

@@ -210,7 +210,9 @@ def test_a_restarted_node_responds_as_before(make_site):
     assert before[:2] == [421, 200]
     node.kill()
     site.start_node(node, "1h").wait_ready()
-    assert responses() == before
+    after = responses()
+    assert after[:2] == before[:2] and all(now in (earlier, 200) for now, earlier in zip(after, before))
+    until(lambda: responses() == before, "it drops the hosts that it loaded before it knew the other owners", 30)
     site.apply(cluster_wide("Node", node.name, drain=True))
     until(lambda: node.api.metric("skein_owner_settled") == 0, "the node is no owner")
     assert responses() == before
