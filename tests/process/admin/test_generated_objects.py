@@ -106,7 +106,7 @@ def hints(pki, port):
         r"allowContentTypes\.type": ["text/json", "text/plain"],
         r"purgeFrom": ["127.0.0.0/8"],
         r"tagHeader": ["xkey"],
-        r"retries\.backoff": ["1ms", "5ms", "20ms", "100ms"],
+        r"retries\.backoff|waitFor\w+": ["1ms", "5ms", "20ms", "100ms"],
         r"streamTypes": ["application/grpc"],
         r"key\.(headers|cookies|ignoreQuery|ignoreCookies)": ["a", "X-B"],
         r"waf\.level": [1, 4],
