@@ -806,6 +806,7 @@ MESSAGE(backend_spec,
     FIELD(connect_failure_status, ADVANCED, "0.5", "The status if no endpoint is available or accepts a connection. With 502, a timeout still gives 504. Default: by the cause. Range: 502 to 504.", .range_max = 504, .range_min = 502)
     FIELD(nameservers, ADVANCED, "0.5", "The DNS servers for the names of the endpoints, as IP addresses with an optional port. Default: those of the node. Up to 8 entries.", .count_max = 8)
     FIELD(client_ports, ADVANCED, "0.5", "Connects to the port that the client used, which must be in this range. The port in an endpoint's address is then only for health checks. Only TcpRoutes and UdpRoutes can use the Backend. Default: the endpoint's port.")
+    FIELD(send_continue, ADVANCED, "0.6", "Responds to `Expect: 100-continue` itself and removes that header, for endpoints that ignore it. Default: false.")
 )
 MESSAGE(backend_status,
     FIELD(endpoints, ADVANCED, "0.1", "The number of endpoints.")
@@ -834,6 +835,12 @@ MESSAGE(endpoint_address,
     FIELD(health, ADVANCED, "0.1", "The result of the health checks.")
     FIELD(message, ADVANCED, "0.1", "The explanation as text.")
     FIELD(since, ADVANCED, "0.1", "When the present state began.")
+    FIELD(verdict, ADVANCED, "0.6", "Whether the address gets requests, and why.")
+)
+MESSAGE(endpoint_verdict,
+    FIELD(reason, ADVANCED, "0.6", "See Verdicts (in the manual).")
+    FIELD(message, ADVANCED, "0.6", "The explanation as text.")
+    FIELD(node, ADVANCED, "0.6", "The node whose verdict this is.")
 )
 MESSAGE(endpoint_observer,
     FIELD(node, ADVANCED, "0.1", "The name of the node.")
@@ -852,6 +859,7 @@ MESSAGE(endpoint_status,
     FIELD(observers, ADVANCED, "0.1", "The result of each node that probes the endpoint.")
     FIELD(warnings, ADVANCED, "0.1", "Problems that do not prevent the object from being stored.")
     FIELD(drained, ADVANCED, "0.3", "The endpoint has an EndpointDrain.")
+    FIELD(verdict, ADVANCED, "0.6", "Whether the endpoint gets requests, and why. It is absent if no route uses the Backend.")
 )
 MESSAGE(endpoint,
     FIELD(metadata, ADVANCED, "0.1", "The name and labels of the object.")
@@ -1560,6 +1568,7 @@ FEATURE("0.5.0", "UdpRoute", "to.headers.response.match", NULL, NULL)
 FEATURE("0.5.0", "UdpRoute", "to.headers.response.namePattern", NULL, NULL)
 FEATURE("0.5.0", "UdpRoute", "to.headers.response.secretValue", NULL, NULL)
 FEATURE("0.5.0", "VirtualAddress", "mode", "Shared", NULL)
+FEATURE("0.6.0", "Backend", "sendContinue", NULL, "*")
 #undef FEATURE
 #endif
 

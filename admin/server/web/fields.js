@@ -13,7 +13,7 @@ export const SPEC_ORDER = {
   Listener: ["port", "protocol", "addresses", "namespaces", "defaultCertificate", "certificates", "proxyProtocol", "nonTls", "strictSni", "allowPeers", "denyPeers", "publicPort", "ipv6"],
   TcpRoute: ["port", "to", "timeouts", "allowFrom", "denyFrom", "rateLimit", "limits", "retries", "accessLog", "addresses", "tls", "rateLimits", "nonTls", "proxyProtocol", "allowPeers", "denyPeers", "endPort"],
   UdpRoute: ["port", "to", "addresses", "allowFrom", "denyFrom", "idleTimeout", "responses", "limits", "rateLimit", "accessLog", "endPort"],
-  Backend: ["balance", "healthCheck", "endpoints", "protocol", "tls", "hash", "passiveCheck", "limits", "slowStart", "proxyProtocol", "pool", "panicPercent", "resolveInterval", "resolveHold", "proxyTlvs", "allowNamespaces", "orderedBackups", "endpointOrder", "denyLocalAddresses", "preferZone", "wafOnly", "clientPorts", "lenientResponses", "waitForEndpoint", "backupOnlyWhenDown", "waitForRestart", "connectFailureStatus", "nameservers"],
+  Backend: ["balance", "healthCheck", "endpoints", "protocol", "tls", "hash", "passiveCheck", "limits", "slowStart", "proxyProtocol", "pool", "panicPercent", "resolveInterval", "resolveHold", "proxyTlvs", "allowNamespaces", "orderedBackups", "endpointOrder", "denyLocalAddresses", "preferZone", "wafOnly", "clientPorts", "lenientResponses", "waitForEndpoint", "backupOnlyWhenDown", "waitForRestart", "connectFailureStatus", "nameservers", "sendContinue"],
   Endpoint: ["backend", "address", "weight", "state", "backup", "healthCheck", "zone"],
   EndpointDrain: ["reason"],
   AddressList: ["networks", "allowNamespaces", "description", "digest", "packed"],

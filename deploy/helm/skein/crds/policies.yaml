@@ -1856,8 +1856,8 @@ spec:
                 description: "Fields for the connections to their Services."
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - rule: "size(dyn(self)) <= (has(dyn(self).balance)?1:0)+(has(dyn(self).hash)?1:0)+(has(dyn(self).healthCheck)?1:0)+(has(dyn(self).passiveCheck)?1:0)+(has(dyn(self).limits)?1:0)+(has(dyn(self).slowStart)?1:0)+(has(dyn(self).protocol)?1:0)+(has(dyn(self).tls)?1:0)+(has(dyn(self).proxyProtocol)?1:0)+(has(dyn(self).pool)?1:0)+(has(dyn(self).panicPercent)?1:0)+(has(dyn(self).resolveInterval)?1:0)+(has(dyn(self).resolveHold)?1:0)+(has(dyn(self).proxyTlvs)?1:0)+(has(dyn(self).orderedBackups)?1:0)+(has(dyn(self).preferZone)?1:0)+(has(dyn(self).lenientResponses)?1:0)+(has(dyn(self).waitForEndpoint)?1:0)+(has(dyn(self).backupOnlyWhenDown)?1:0)+(has(dyn(self).waitForRestart)?1:0)+(has(dyn(self).connectFailureStatus)?1:0)"
-                  message: "has an unknown field; expected only backupOnlyWhenDown, balance, connectFailureStatus, hash, healthCheck, lenientResponses, limits, orderedBackups, panicPercent, passiveCheck, pool, preferZone, protocol, proxyProtocol, proxyTlvs, resolveHold, resolveInterval, slowStart, tls, waitForEndpoint, waitForRestart"
+                - rule: "size(dyn(self)) <= (has(dyn(self).balance)?1:0)+(has(dyn(self).hash)?1:0)+(has(dyn(self).healthCheck)?1:0)+(has(dyn(self).passiveCheck)?1:0)+(has(dyn(self).limits)?1:0)+(has(dyn(self).slowStart)?1:0)+(has(dyn(self).protocol)?1:0)+(has(dyn(self).tls)?1:0)+(has(dyn(self).proxyProtocol)?1:0)+(has(dyn(self).pool)?1:0)+(has(dyn(self).panicPercent)?1:0)+(has(dyn(self).resolveInterval)?1:0)+(has(dyn(self).resolveHold)?1:0)+(has(dyn(self).proxyTlvs)?1:0)+(has(dyn(self).orderedBackups)?1:0)+(has(dyn(self).preferZone)?1:0)+(has(dyn(self).lenientResponses)?1:0)+(has(dyn(self).waitForEndpoint)?1:0)+(has(dyn(self).backupOnlyWhenDown)?1:0)+(has(dyn(self).waitForRestart)?1:0)+(has(dyn(self).connectFailureStatus)?1:0)+(has(dyn(self).sendContinue)?1:0)"
+                  message: "has an unknown field; expected only backupOnlyWhenDown, balance, connectFailureStatus, hash, healthCheck, lenientResponses, limits, orderedBackups, panicPercent, passiveCheck, pool, preferZone, protocol, proxyProtocol, proxyTlvs, resolveHold, resolveInterval, sendContinue, slowStart, tls, waitForEndpoint, waitForRestart"
                 properties:
                   balance:
                     description: "The balancing policy. Default: that of Settings."
@@ -2159,6 +2159,7 @@ spec:
                     - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1ms') && duration(self) <= duration('600000ms')"
                       message: "expected 1ms to 10m"
                   connectFailureStatus: {"description": "The status if no endpoint is available or accepts a connection. With 502, a timeout still gives 504. Default: by the cause. Range: 502 to 504.", "type": "integer", "minimum": 502, "maximum": 504}
+                  sendContinue: {"description": "Responds to `Expect: 100-continue` itself and removes that header, for endpoints that ignore it. Default: false.", "type": "boolean"}
               enforced: {"type": "boolean", "description": "With true, routes and other Policies cannot weaken the fields. With false, a Gateway's fields are defaults. Default: they bind only other namespaces."}
               priority: {"type": "integer", "description": "Of Policies that set one field, the highest priority wins. Default: 0.", "minimum": 0, "maximum": 1000000}
             required: ["targetRefs"]
