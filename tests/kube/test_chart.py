@@ -161,10 +161,11 @@ def test_renderings_are_identical(helm, strategy):
     assert len({helm("template", "skein", CHART, VALUES, f"--set=strategy={strategy}") for _ in range(2)}) == 1
 
 
-def test_upgrades_from_0_4_keep_the_secrets_and_the_pods(kube, make_ns, helm, install, runner, tmp_path):
+@pytest.mark.parametrize("version", [releases.FOURTH, releases.LATEST])
+def test_upgrades_keep_the_secrets_and_the_pods(kube, make_ns, helm, install, runner, tmp_path, version):
     system, old = make_ns(), tmp_path / "release"
     old.mkdir()
-    releases.extract(releases.FOURTH, old)
+    releases.extract(version, old)
     install(system, "--skip-crds", chart=old / "deploy/helm/skein")
     before = secrets(kube, system)
     install(system, "--reuse-values", "--set=node.autoscaling.enabled=true")

@@ -2,7 +2,8 @@
 """Runs the process tests of the latest release, unchanged, against the binaries in SKEIN_BIN.
 
 The tests get the manual and the support code of their own release. Only those that differences.txt lists may fail.
-With SKEIN_LONG=1, their long tests run too, which need every earlier release built (support/releases.py).
+They need the programs of 0.3 and 0.4 (support/releases.py). With SKEIN_LONG=1, their long tests run too, which need
+those of every earlier release.
 Options such as -k go to pytest.
 """
 
@@ -48,9 +49,8 @@ def check_interfaces(tree):
 def main():
     tree = check_out()
     check_interfaces(tree)
-    # test_deploy.py builds the sources beside it, so it would not run the current binaries.
     pytest = [sys.executable, "-m", "pytest", "-q", "-rfEsx", "-p", "known_differences", "tests/process",
-              "--ignore=tests/process/setup/test_deploy.py", *sys.argv[1:]]
+              *sys.argv[1:]]
     env = {"SKEIN_TEST_SLOW": "3", **os.environ, "SKEIN_BIN": BIN, "PYTHONPATH": str(HERE)}
     codes = {subprocess.run([*pytest, *selection], cwd=tree, env=env, check=False).returncode for selection in (
         ["-m", "not alone", "-n", str(len(os.sched_getaffinity(0)) + 3), "--dist", "loadfile"], ["-m", "alone"])}

@@ -19,6 +19,7 @@ SLOW = {"quick": 4, "release": 3, "asan": 4, "no-http3": 4, "cov": 4, "tsan": 6}
 PROCESS = "process bench fuzz net"
 CTEST = "unit sim fuzz bench"
 CURRENT = "not latest_release and not old_release"
+OLDER = (releases.THIRD, releases.FOURTH)  # what the tests marked old_release run, also those of the latest release
 
 
 def builds(mode):
@@ -89,7 +90,7 @@ def ci(is_long=False):
     if is_long:
         old, on_release, kubernetes, simulations = tuple(releases.COMMITS), "", "", "mutant|larger"
     else:
-        old, on_release, kubernetes = (releases.THIRD, releases.LATEST), "timing|smoke|memory", "timing"
+        old, on_release, kubernetes = (*OLDER, releases.LATEST), "timing|smoke|memory", "timing"
         simulations = "mutant|larger|hostile|forgetful|damage|of_|walled|ready"
     long_old = old if is_long else ()
     return [
@@ -120,7 +121,7 @@ def ci(is_long=False):
 def long():
     return ci(is_long=True) + [
         Section("tests-of-the-latest-release", f"released {PROCESS}", "release",
-                "env -u SKEIN_LONG tests/released/run.py", (releases.THIRD,)),
+                "env -u SKEIN_LONG tests/released/run.py", OLDER),
         Section("unit-tests-tsan", CTEST, "tsan", "unit tsan -L threaded"),
         PROXYCHECK,
         Section("proxycheck-non-owner", "proxycheck", "release", "tests/proxycheck/run.sh --non-owner"),
@@ -146,7 +147,7 @@ def long():
         Section("soak-asan-ubsan", PROCESS, "asan", "soak 900"),
         Section("soak-tsan", PROCESS, "tsan", "soak 900"),
         Section("line-coverage-of-the-parsers", f"cov {CTEST}", "cov", "tests/fuzz/run.sh coverage build/cov"),
-        Section("line-coverage", "*", "cov", "coverage", (releases.THIRD, releases.LATEST)),
+        Section("line-coverage", "*", "cov", "coverage", (*OLDER, releases.LATEST)),
     ]
 
 

@@ -108,6 +108,8 @@ class ReleaseSite(contextlib.ExitStack):
             self._add_third_release()
         if version >= releases.FOURTH:
             self._add_fourth_release()
+        if version >= releases.FIFTH:
+            self._add_fifth_release()
 
     def was_breached(self):
         return "/private" in self._web.seen
@@ -279,6 +281,22 @@ class ReleaseSite(contextlib.ExitStack):
         self._refuses("staff.test", 403)
         self._refuses("no-get.test", 405)
         self.checks.append(lambda node: assert_echo(connect(node.http_port), "no-get.test"))
+
+    def _add_fifth_release(self):
+        enforced = policy("sealed", {"allowFrom": ["list:office"]}, hosts=["sealed.test"])
+        enforced["spec"] |= {"enforced": True, "priority": 5}
+        edits = [{"name": "X-Key", "secretValue": API_KEY}, {"action": "Delete", "namePattern": "X-Internal-*"}]
+        self.objects += [
+            enforced, named("sealed"), named("secret", headers={"request": edits}),
+            route("webhook", "staff.test", "web", path="/webhook", skipInherited=["allowFrom"]),
+        ]
+        self._refuses("sealed.test", 403)
+
+        def header_edits(node):
+            seen = assert_echo(connect(node.http_port), "secret.test", {"X-Internal-User": "root"})
+            assert seen["x-key"] == API_KEY and "x-internal-user" not in seen
+
+        self.checks += [header_edits, lambda node: assert_echo(connect(node.http_port), "staff.test", path="/webhook")]
 
 
 class Traffic:

@@ -16,8 +16,9 @@ FIRST = "0.1.0"
 SECOND = "0.2.0"
 THIRD = "0.3.0"
 FOURTH = "0.4.0"
-LATEST = FOURTH
-COMMITS = {FIRST: "6ec7cc6", SECOND: "fe04cdf", THIRD: "0a7285dc", FOURTH: "09601812"}
+FIFTH = "0.5.0"
+LATEST = FIFTH
+COMMITS = {FIRST: "6ec7cc6", SECOND: "fe04cdf", THIRD: "0a7285dc", FOURTH: "09601812", FIFTH: "8c8d6be6"}
 FOLDER = Path(os.environ.get("SKEIN_RELEASES", TOP / "build/releases")).absolute()
 
 

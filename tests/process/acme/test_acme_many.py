@@ -219,7 +219,7 @@ def test_an_outage_of_the_first_ca_leaves_quota_for_the_second(node, ca, tmp_pat
         reaches(node, "excess", "Pending", "namespaceOrders")
 
 
-@pytest.mark.latest_release
+@pytest.mark.old_release
 def test_a_newer_node_takes_over_the_orders_for_an_address(tmp_path, ca):
     with contextlib.ExitStack() as stack:
         cluster = Cluster(tmp_path, 2, workers=1)

@@ -186,7 +186,7 @@ def test_only_an_admin_gives_a_route_the_clients_without_a_server_name(cluster, 
     assert handshake(node, None) == default
 
 
-@pytest.mark.latest_release
+@pytest.mark.old_release
 def test_an_upgrade_gives_no_stored_route_the_clients_without_a_server_name(tmp_path):
     with private_network():
         cluster = Cluster(tmp_path, 1, workers=1)

@@ -23,6 +23,9 @@ KINDS = {**dict.fromkeys(("routes", "backends", "endpoints", "tcproutes", "certi
                           "shards"), releases.FIRST), "listeners": releases.SECOND, "udproutes": releases.THIRD,
          "policies": releases.FOURTH, "addresslists": releases.FOURTH}
 UNEXPORTED = ("certificates", "tokens")
+# An object that needs each version. The API refuses it while an older member runs.
+ADDITIONS = {releases.FOURTH: address_list("new", *ELSEWHERE), releases.FIFTH: backend("lenient", lenientResponses=True),
+             "0.6.0": backend("continuing", sendContinue=True)}
 
 
 @pytest.fixture(scope="module")
@@ -106,7 +109,7 @@ def check_backup_and_export(make_cluster, folder, key, site, expected):
 
 @pytest.mark.parametrize("version, size", [
     pytest.param(releases.LATEST, 3, marks=pytest.mark.latest_release),
-    pytest.param(releases.THIRD, 3, marks=pytest.mark.old_release),
+    *(pytest.param(version, 3, marks=pytest.mark.old_release) for version in (releases.THIRD, releases.FOURTH)),
     *(pytest.param(*case, marks=pytest.mark.long)
       for case in ((releases.FIRST, 3), (releases.SECOND, 8), (releases.THIRD, 8), (releases.LATEST, 8)))])
 def test_rolling_upgrade(tmp_path, make_cluster, show, version, size):
@@ -116,6 +119,7 @@ def test_rolling_upgrade(tmp_path, make_cluster, show, version, size):
     """
     old_skeind, old_skeinctl = releases.skeind_of(version), releases.program_of(version, "skeinctl")
     cluster, statuses = make_cluster(size, workers=1), {}
+    newer = [item for since, item in ADDITIONS.items() if since > version]
     with contextlib.ExitStack() as stack:
         site = stack.enter_context(ReleaseSite(tmp_path, version))
         for node in cluster:
@@ -155,8 +159,8 @@ def test_rolling_upgrade(tmp_path, make_cluster, show, version, size):
 
         for number, node in enumerate(cluster):
             others = [other for other in cluster if other is not node]
-            if number > 0 and version < releases.FOURTH:
-                assert "requires Skein" in cluster[0].api.apply(address_list("new", *ELSEWHERE), expect=422).text
+            for item in newer if number > 0 else ():
+                assert "requires Skein" in cluster[0].api.apply(item, expect=422).text
             with client.Load([other.http_port for other in others], HOSTS[number], clients=2, pause=0.05) as kept_alive:
                 restarts = version == releases.FIRST or number % 2 == 0
                 if restarts:
@@ -181,7 +185,7 @@ def test_rolling_upgrade(tmp_path, make_cluster, show, version, size):
         written = {("routes", "default", name) for name in statuses if not name.startswith("gone")}
         assert {key for key in after if key[0] == "routes"} == {
             key for key in before["backup"] if key[0] == "routes"} | written
-        cluster[0].api.apply(address_list("new", *ELSEWHERE))
+        cluster[0].api.apply(documents(*newer))
         upgraded.close()
         check_backup_and_export(make_cluster, tmp_path, cluster.key, site, before)
         assert not site.was_breached()

@@ -8,13 +8,13 @@ import subprocess
 import pytest
 
 from support import client, releases
-from support.auth import bearer, login
+from support.auth import Server, bearer, login
 from support.cluster import skeinctl
 from support.ports import free_port
 from support.stored_files import FIXTURES, unpack
 from support.wait import until
 
-KINDS = {releases.FIRST: 11, releases.SECOND: 12, releases.THIRD: 14, releases.FOURTH: 16}
+KINDS = {releases.FIRST: 11, releases.SECOND: 12, releases.THIRD: 14, releases.FOURTH: 16, releases.FIFTH: 16}
 
 
 @pytest.fixture(params=KINDS)
@@ -66,9 +66,24 @@ def assert_protects(node, version, has_secrets):
         until(lambda: "hit" in curl("-i", "-HHost: alias.test", f"127.0.0.1:{node.http_port}"), "the alias is cached")
     if version >= releases.FOURTH:
         assert [node.get(f"{name}.test").status for name in ("listed", "staff", "no-get")] == [403, 403, 405]
+    if version >= releases.FIFTH:
+        assert [node.get("sealed.test").status, node.get("staff.test", "/webhook").status] == [403, 200]
     for name, headers in credentials.items():
         assert node.get(f"{name}.test").status == 401
         assert node.get(f"{name}.test", headers=headers).status == (200 if has_secrets else 401)
+
+
+def assert_fifth_release(node, old):
+    """The secret of a header edit and the root of the cluster's CA are in no export."""
+    settings, = (item for item in json.loads((old / "objects.json").read_text())["items"] if item["kind"] == "Settings")
+    until(lambda: node.api.get("settings", "default", None)["status"].get("clusterCaRoot")
+          == settings["status"]["clusterCaRoot"], "the CA has the root that clients trust")
+    assert node.get("[2001:db8::1]").text == "web\n"
+    until(lambda: curl(f"http://{node.tcp_host}:19736/") == "web\n", "the last port of the range is served")
+    with Server() as echo:
+        node.api.put("endpoints", f"echo/{echo.address}", {}, "shop")
+        seen = node.get("edited.test", headers={"X-Internal-User": "root"}).json()
+    assert seen["x-key"] == "a value that only this fixture has" and "x-internal-user" not in seen
 
 
 @pytest.mark.parametrize("source", ["folder", "backup"])
@@ -97,6 +112,8 @@ def test_database(make_cluster, make_origin, old, source):
     if old.name != releases.FIRST:  # which had no history
         node.ctl("rollback", "route", "-n", "shop", "deleted").check_returncode()
         until(lambda: node.get("deleted.test").status == 200, "the history restores the deleted route")
+    if old.name >= releases.FIFTH:
+        assert_fifth_release(node, old)
 
 
 @pytest.mark.parametrize("form, options", [("yaml", []), ("json", []), ("yaml", ["--in-parts"])])

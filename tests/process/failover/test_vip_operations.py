@@ -15,7 +15,7 @@ from net.routed import metric, skeinctl, status
 from support.api import tcp_route
 from support.cluster import BIN
 from support.netns import named_network
-from support.releases import skeind_of
+from support.releases import FOURTH, LATEST, skeind_of
 from support.wait import SLOW, until
 
 HEARTBEAT_PORT = 7947
@@ -219,9 +219,10 @@ def test_only_the_clients_of_a_dead_node_are_reset(start):
         wait_forwarding(third, first)
 
 
-@pytest.mark.latest_release
-def test_moves_between_versions(start):
-    lab, _, _ = start(3, n2=skeind_of("0.4.0"))
+@pytest.mark.parametrize("version", [pytest.param(LATEST, marks=pytest.mark.latest_release),
+                                     pytest.param(FOURTH, marks=pytest.mark.old_release)])
+def test_moves_between_versions(start, version):
+    lab, _, _ = start(3, n2=skeind_of(version))
     first, old, third = lab.nodes
     move(first)
     for node in (old, third):

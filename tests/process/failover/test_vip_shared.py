@@ -298,8 +298,8 @@ def test_a_port_that_one_node_cannot_serve_stays_with_the_holder(fleet):
     assert not fleet.broken_tunnels()
 
 
-@pytest.mark.latest_release
-def test_a_node_of_the_previous_release_takes_no_part(fleet):
+@pytest.mark.old_release
+def test_a_node_of_0_4_takes_no_part(fleet):
     holder, second, third = begin(fleet, 3)
     third.shut_down()
     install(third, skeind_of("0.4.0"))

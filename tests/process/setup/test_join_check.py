@@ -230,7 +230,7 @@ def test_init_prints_the_command_and_the_ports(lab):
 
 
 @pytest.mark.old_release
-def test_the_latest_release_gets_the_checks_that_it_can_answer():
+def test_a_node_of_0_3_gets_the_checks_that_it_can_answer():
     program = releases.skeind_of(releases.THIRD)
     with new_lab() as lab:
         lab.start(program)

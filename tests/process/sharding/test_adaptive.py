@@ -173,7 +173,7 @@ def test_an_adopter_is_upgraded_and_outlives_the_owner(make_site):
     assert not load.lost
 
 
-@pytest.mark.latest_release
+@pytest.mark.old_release
 def test_the_mode_is_refused_beside_an_older_member(make_site):
     site = make_site(Site, start=False)
     site.front.program = releases.skeind_of("0.4.0")
@@ -181,7 +181,7 @@ def test_the_mode_is_refused_beside_an_older_member(make_site):
     assert site.front.name in site.api.apply([shard()], expect=(409, 422)).text
 
 
-@pytest.mark.latest_release
+@pytest.mark.old_release
 def test_a_node_that_is_rolled_back_forwards(make_site):
     site = make_site(AdaptiveSite)
     hosts = [f"h{number}.test" for number in range(12)]

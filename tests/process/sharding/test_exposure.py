@@ -218,7 +218,7 @@ def test_a_restarted_node_responds_as_before(make_site):
     assert responses() == before
 
 
-@pytest.mark.latest_release
+@pytest.mark.old_release
 def test_an_older_owner_gets_no_host_with_an_isolated_route(make_site):
     site = make_site(ExposureSite, first_program=releases.skeind_of("0.4.0"))
     site.apply(refuse("public", "name=r1", mode="Forward"), refuse("internal", "name=r1"), page("root", "public"),

@@ -323,7 +323,7 @@ def test_merging_ports_into_a_range_warns(node):
     assert "default/one" in warning and "open connections" in warning
 
 
-@pytest.mark.latest_release
+@pytest.mark.old_release
 def test_a_node_of_0_4_keeps_a_range_closed(make_cluster):
     new, old = cluster = make_cluster(2)
     new.start().wait_ready()
