@@ -13,7 +13,7 @@ static inline bool route_has_address_host(const Skein__RouteSpec *spec)
     char canonical[NAME_LONG_MAX_BYTES + 1];
     for (size_t i = 0; i <= spec->n_aliases; i++) {
         const char *host = i == 0 ? spec->host : spec->aliases[i - 1];
-        if (host != NULL && host_canonical(host, canonical, NULL) == RC_OK &&
+        if (host != NULL && route_host_canonical(host, canonical, NULL) == RC_OK &&
             host_address_parse(canonical, NULL)) {
             return true;
         }

@@ -71,8 +71,8 @@ class Pki:
         if label in self.made:
             return self.made[label]
         period = [datetime.strptime(one, "%Y%m%d%H%M%SZ") for one in span] if span else _next_days(20)
-        alternatives = [x509.IPAddress(ip_address(name)) if name.replace(".", "").isdigit() else x509.DNSName(name)
-                        for name in names]
+        alternatives = [x509.IPAddress(ip_address(name)) if ":" in name or name.replace(".", "").isdigit()
+                        else x509.DNSName(name) for name in names]
         extensions = [(x509.SubjectAlternativeName(alternatives), False),
                       (x509.ExtendedKeyUsage([_USAGES[usage]]), False)]
         return self._issue(label, names[0], period, extensions, self.authority(ca), kind)

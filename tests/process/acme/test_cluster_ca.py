@@ -186,6 +186,23 @@ def test_only_an_admin_gives_a_route_the_clients_without_a_server_name(cluster, 
     assert handshake(node, None) == default
 
 
+def test_only_an_admin_gives_a_route_an_ipv6_address(cluster, tmp_path):
+    def presented():
+        return ssl.get_server_certificate(("::1", node.https_port))
+
+    node = cluster[0]
+    default, tenant = presented(), tenant_headers(node, "team")
+    pair = certificate("ip", Pki(tmp_path).leaf("router", "::1"), namespace="team")
+    for spec in ({"host": "[::1]"}, {"aliases": ["[0:0::1]"]}):
+        route = site("ip", "team", {"acme": False}, **spec)
+        forged = {**route, "metadata": {**route["metadata"], "writtenBy": "Admin"}}
+        assert "an admin must apply" in apply(node, pair, forged, headers=tenant).text
+        assert presented() == default
+        route["spec"]["tls"]["profile"] = "Modern"
+        assert "an admin must apply" not in apply(node, route).text
+        assert presented() != default
+
+
 @pytest.mark.old_release
 def test_an_upgrade_gives_no_stored_route_the_clients_without_a_server_name(tmp_path):
     with private_network():
