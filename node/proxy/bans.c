@@ -98,6 +98,79 @@ char *proxy_find_trusted(const struct proxy *proxy, const struct cidr_set *netwo
     return NULL;
 }
 
+struct wide_search {
+    const struct cidr_set *banned;
+    proxy_wide_visit *visit;
+    void *ctx;
+    size_t entries_left; /* 0 ends the search; thousands of routes can share a long list */
+};
+
+static bool is_narrow(const struct cidr *entry)
+{
+    return entry->bits >= narrow_bits_min(entry->len);
+}
+
+static struct cidr_set *narrow_entries(const struct cidr_set *trusted)
+{
+    size_t total = cidr_set_count(trusted);
+    struct cidr *entries = mem_array(total, sizeof(*entries));
+    size_t count = 0;
+    for (size_t i = 0; i < total; i++) {
+        entries[count] = cidr_set_at(trusted, i);
+        count += is_narrow(&entries[count]);
+    }
+    struct cidr_set *narrow = cidr_set_from(entries, count);
+    mem_free(entries);
+    return narrow;
+}
+
+/* `route` is NULL for Settings, whose entries of any width spare forwarded requests. */
+static void search_list(struct wide_search *search, const struct cidr_set *trusted,
+                        const char *route)
+{
+    if (search->entries_left == 0 || !overlaps(search->banned, trusted)) {
+        return;
+    }
+    char *list = route != NULL ? mem_printf("clientAddress.trustedProxies of Route %s", route)
+                               : mem_strdup("Settings.trustedProxies");
+    struct cidr_set *narrow = narrow_entries(trusted);
+    size_t count = cidr_set_count(trusted);
+    for (size_t i = 0; i < count && search->entries_left != 0; i++) {
+        const struct cidr entry = cidr_set_at(trusted, i);
+        search->entries_left--;
+        if (is_narrow(&entry) || (route != NULL && entry.bits < PROXY_BITS_MIN)) {
+            continue;
+        }
+        struct cidr_set *wide = cidr_set_from(&entry, 1);
+        const struct cidr_query query = {.in = {search->banned, wide}, .out = {narrow}};
+        if (cidr_query_has_match(&query, SIZE_MAX) && !search->visit(search->ctx, list, &entry)) {
+            search->entries_left = 0;
+        }
+        cidr_set_free(wide);
+    }
+    cidr_set_free(narrow);
+    mem_free(list);
+}
+
+void proxy_find_wide_entries(const struct proxy *proxy, const struct cidr_set *networks,
+                             proxy_wide_visit *visit, void *ctx)
+{
+    enum { ENTRIES_MAX = 200000 };
+    struct wide_search search = {networks, visit, ctx, ENTRIES_MAX};
+    const struct policy_base *base = atomic_load(&proxy->settings)->base;
+    search_list(&search, base != NULL ? base->trusted : NULL, NULL);
+    const struct host_table *table = client_sources_exist() ? proxy->catalog.hosts.table : NULL;
+    for (size_t i = 0; table != NULL && i <= table->mask; i++) {
+        const struct host *host = table->slots[i].host;
+        const struct matchers *matchers =
+            host != NULL ? matchers_with_client_source(&host->rules) : NULL;
+        for (size_t j = 0; matchers != NULL && j < matchers->count; j++) {
+            const struct fwd_source *source = matchers->items[j].client_source;
+            search_list(&search, source != NULL ? source->trusted : NULL, matchers->items[j].route);
+        }
+    }
+}
+
 static void end_blocked_clients(struct worker *worker, const void *arg UNUSED)
 {
     for (struct client_conn *conn = worker->clients, *next = NULL; conn != NULL; conn = next) {

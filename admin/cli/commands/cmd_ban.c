@@ -129,16 +129,35 @@ static void print_list(struct cli *cli, const json_t *response)
     }
 }
 
+/* Pages can have the same warnings. */
+static void merge_warnings(json_t *all, const json_t *page)
+{
+    const json_t *warnings = json_object_get(page, "warnings");
+    for (size_t i = 0; i < json_array_size(warnings); i++) {
+        json_t *warning = json_array_get(warnings, i);
+        size_t at = 0;
+        while (at < json_array_size(all) && !json_equal(json_array_get(all, at), warning)) {
+            at++;
+        }
+        if (at == json_array_size(all)) {
+            (void)json_array_append(all, warning);
+        }
+    }
+}
+
 int cmd_bans(struct cli *cli)
 {
     json_t *items = json_array();
+    json_t *warnings = json_array();
     json_t *page = NULL;
     int code = CLI_OK;
     do {
         code = next_page(cli, &page);
         (void)json_array_extend(items, json_object_get(page, "items"));
+        merge_warnings(warnings, page);
     } while (json_object_get(page, "continue") != NULL);
     (void)json_object_set_new(page, "items", items); /* releases them if there is no page */
+    (void)json_object_set_new(page, "warnings", warnings);
     cli_show(cli, page, print_list);
     json_decref(page);
     return code;

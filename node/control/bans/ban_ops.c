@@ -91,6 +91,35 @@ static void warn_of_old_members(const struct gossip *core, json_t *warnings)
     }
 }
 
+/* A route is visited for each of its hosts, so equal warnings are left out. */
+static bool add_wide_entry(void *warnings, const char *list, const struct cidr *entry)
+{
+    char text[ADDR_TEXT_MAX];
+    json_t *warning =
+        json_sprintf("a banned address can evade its ban with a header that names another client, "
+                     "because %s has %s; narrow that entry to the addresses of your proxies",
+                     list, cidr_format(entry, text));
+    size_t at = 0;
+    while (at < json_array_size(warnings) && !json_equal(json_array_get(warnings, at), warning)) {
+        at++;
+    }
+    if (at == json_array_size(warnings)) {
+        (void)json_array_append(warnings, warning);
+    }
+    json_decref(warning);
+    return json_array_size(warnings) < WARNINGS_MAX;
+}
+
+static void warn_of_evasion(const struct proxy *proxy, const struct cidr *networks, size_t count,
+                            json_t *warnings)
+{
+    if (proxy != NULL && count != 0) {
+        struct cidr_set *set = cidr_set_from(networks, count);
+        proxy_find_wide_entries(proxy, set, add_wide_entry, warnings);
+        cidr_set_free(set);
+    }
+}
+
 /* ---- banning ---- */
 
 static void warn_of_proxies(const struct proxy *proxy, const struct ban_request *request,
@@ -276,6 +305,7 @@ int bans_write(void *ctx, const struct ban_request *request, struct admin_wait w
     if (is_ban) {
         warn_of_old_members(control->core, warnings);
         warn_of_proxies(control->proxy, request, warnings);
+        warn_of_evasion(control->proxy, request->networks, request->count, warnings);
         rc = plan_bans(bans, gossip_origin(control->core), request, &batch, slots, items, err);
     } else {
         plan_unbans(bans, request, &batch, items, warnings);
@@ -346,6 +376,7 @@ json_t *bans_list(void *ctx, const struct cidr *after, const struct cidr *client
     json_t *items = json_array();
     json_t *warnings = json_array();
     json_t *page = json_pack("{s:o, s:o}", "items", items, "warnings", warnings);
+    struct cidr *listed = mem_array(MIN(limit, bans->count) + 1, sizeof(*listed));
     size_t at = after != NULL ? bans_seek(bans, after) + span_of(bans, after).count : 0;
     while (at < bans->count) {
         const struct cidr *network = &bans->active[at]->network;
@@ -365,10 +396,13 @@ json_t *bans_list(void *ctx, const struct cidr *after, const struct cidr *client
                                   json_object_get(json_array_get(items, limit - 1), "address"));
             break;
         }
+        listed[json_array_size(items)] = *network;
         (void)json_array_append_new(items, describe(control->core, span, shown));
     }
     if (bans->count != 0) {
         warn_of_old_members(control->core, warnings);
     }
+    warn_of_evasion(control->proxy, listed, json_array_size(items), warnings);
+    mem_free(listed);
     return page;
 }

@@ -24,6 +24,12 @@ struct proxy_blocked proxy_blocked_networks(const struct proxy *proxy);
 /* Names one list of trusted proxies that overlaps the networks, or returns NULL. Use mem_free. */
 char *proxy_find_trusted(const struct proxy *proxy, const struct cidr_set *networks);
 
+/* Visits the entries of trustedProxies that let an address of the networks evade its ban with a
+ * header, until `visit` returns false. No narrow entry of the same list names that address. */
+typedef bool proxy_wide_visit(void *ctx, const char *list, const struct cidr *entry);
+void proxy_find_wide_entries(const struct proxy *proxy, const struct cidr_set *networks,
+                             proxy_wide_visit *visit, void *ctx);
+
 /* Makes the workers end all traffic of the clients that are banned or in Settings.denyFrom. */
 void proxy_end_blocked_clients(struct proxy *proxy);
 

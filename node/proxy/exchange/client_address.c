@@ -119,8 +119,12 @@ static bool is_proxy_of_route(const struct exchange *exchange, const struct addr
     if (source == NULL || !cidr_set_has(source->trusted, peer)) {
         return false;
     }
-    return is_listed_proxy(source->trusted, proxy) &&
-           (is_same_ip(proxy, peer) || !is_same_ip(proxy, &exchange->client_addr));
+    const struct addr *client = &exchange->client_addr;
+    if (client->sa.sa_family != AF_UNSPEC && !is_same_ip(proxy, client)) {
+        return is_listed_proxy(source->trusted, proxy);
+    }
+    return is_same_ip(proxy, peer) &&
+           is_listed_sender(source->trusted, proxy); /* its own request */
 }
 
 enum reason client_address_check(struct exchange *exchange, const struct addr *peer,
@@ -133,8 +137,9 @@ enum reason client_address_check(struct exchange *exchange, const struct addr *p
     }
     if (reason == REASON_NONE && exchange->client_of_route &&
         !is_same_ip(client, &exchange->client_addr)) {
+        /* If that is the peer, then Settings trust it, and it forwards for their client. */
         client = &exchange->client_addr;
-        reason = block_reason(exchange, client, peer);
+        reason = address_block_reason(exchange->worker, client, is_same_ip(client, peer));
     }
     return report_block(exchange, client, reason);
 }

@@ -5,8 +5,6 @@
 
 #include "node/proxy/route/matchers.h"
 
-enum { SENDER_V4_BITS_MIN = 24, SENDER_V6_BITS_MIN = 64 };
-
 enum reason address_block_reason(struct worker *worker, const struct addr *address, bool is_proxy)
 {
     const struct policy_base *base = worker_settings(worker)->base;
@@ -21,14 +19,14 @@ enum reason address_block_reason(struct worker *worker, const struct addr *addre
 
 bool is_listed_sender(const struct cidr_set *senders, const struct addr *address)
 {
-    int bits_min = cidr_of_addr(address).len == 4 ? SENDER_V4_BITS_MIN : SENDER_V6_BITS_MIN;
-    return senders != NULL && cidr_set_longest(senders, address) >= bits_min;
+    return senders != NULL &&
+           cidr_set_longest(senders, address) >= narrow_bits_min(cidr_of_addr(address).len);
 }
 
 static bool node_trusts_proxy(struct worker *worker, const struct addr *address)
 {
     const struct policy_base *base = worker_settings(worker)->base;
-    return (base != NULL && is_listed_proxy(base->trusted, address)) ||
+    return (base != NULL && is_listed_sender(base->trusted, address)) ||
            proxy_lists_sender(worker->proxy, address);
 }
 

@@ -23,7 +23,8 @@ static inline bool may_block_clients(const struct worker *worker, const struct s
 /* Returns REASON_BANNED, REASON_DENIED or REASON_NONE. No ban applies with `is_proxy`. */
 enum reason address_block_reason(struct worker *worker, const struct addr *address, bool is_proxy);
 
-/* The same for a peer's own traffic. No ban applies to a proxy that the whole node trusts. */
+/* The same for a peer's own traffic. No ban applies to a proxy that the whole node trusts by a
+ * narrow entry. */
 enum reason client_block_reason(struct worker *worker, const struct addr *client);
 
 /* The same for a whole HTTP connection, which may also carry the requests of a proxy's clients.
@@ -35,16 +36,24 @@ enum reason peer_block_reason(struct worker *worker, const struct addr *peer, ui
 /* Whether the clientAddress of any of the host's routes trusts the address. */
 bool host_trusts_proxy(const struct host *host, const struct addr *address);
 
-/* An entry that is wider than any private network, such as 0.0.0.0/0, names no proxy. A banned
- * client could otherwise pass as one by sending a header. */
+enum { PROXY_BITS_MIN = 7 };
+
+/* Whether a route's entry spares the requests that a banned peer forwards for others. One that is
+ * wider than any private network, such as 0.0.0.0/0, names no proxy. Any banned client could
+ * otherwise pass as one by sending a header. */
 static inline bool is_listed_proxy(const struct cidr_set *trusted, const struct addr *address)
 {
-    enum { PROXY_BITS_MIN = 7 };
     return trusted != NULL && cidr_set_longest(trusted, address) >= PROXY_BITS_MIN;
 }
 
-/* The same for the senders of PROXY headers. The address may have come from such a header, and a
- * wide network of senders usually contains clients too, so only a narrow one counts. */
+/* The shortest prefix of a narrow entry, for addresses of 4 or 16 bytes. */
+static inline int narrow_bits_min(size_t address_len)
+{
+    return address_len == 4 ? 24 : 64;
+}
+
+/* Whether an entry of trusted proxies or PROXY senders also spares the peer's own traffic. A wide
+ * network usually contains clients too, so only a narrow one counts. */
 bool is_listed_sender(const struct cidr_set *senders, const struct addr *address);
 
 /* The same for the senders of the node's setting and of all Listeners; in node/proxy/bans.c. */

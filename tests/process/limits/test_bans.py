@@ -139,6 +139,56 @@ def test_no_ban_blocks_a_trusted_proxy(site, means):
     site.api.delete("policies", "cdn", expect=(200, 204, 404))
 
 
+@pytest.mark.parametrize("means", ["Settings", "Route"])
+def test_a_wide_entry_spares_only_what_a_banned_peer_forwards(site, means):
+    source, other = new_address(), {"x-forwarded-for": "198.51.100.9"}
+
+    def trust(*entries):
+        if means == "Settings":
+            site.apply(site.settings(trustedProxies=entries))
+        else:
+            site.apply(site.routes(clientAddress={"trustedProxies": entries})[0])
+
+    trust("127.0.0.0/8")
+    own = [site.visitor(node, protocol, source) for node in site for protocol in PROTOCOLS]
+    tunnels = [site.visitor(node, "http1", source) for node in site]
+    assert all(visitor.is_served("/hold") for visitor in own)
+    assert all(visitor.is_served("/tunnel", UPGRADE | other) for visitor in tunnels)
+    advice = re.compile(rf"evade its ban with a header.* {means}.* has 127\.0\.0\.0/8; narrow")
+    assert advice.search(site.front.ctl("ban", source, "--for", "10m", "--ack", "all").stderr)
+    assert all(advice.search(node.ctl("bans").stderr) for node in site)
+    for visitor in own:
+        visitor.wait_ended()
+    assert all(visitor.is_served() for visitor in tunnels)
+    assert site.served(source) == {False}
+    for visitor in (site.visitor(node, protocol, source) for node in site for protocol in HTTP):
+        assert [visitor.status("/", headers) for headers in (other, {"x-forwarded-for": source})] == [200, 403], visitor
+    trust("127.0.0.0/8", source[:-1] + "0/24")
+    assert site.served(source, HTTP) == {True}
+    assert "evade" not in site.owner.ctl("bans", source).stderr
+
+
+def test_a_route_with_other_proxies_serves_what_a_proxy_of_settings_forwards(site):
+    source = new_address()
+    site.apply(site.settings(trustedProxies=["127.0.0.0/8"]),
+               site.routes(clientAddress={"trustedProxies": ["192.0.2.0/24"]})[0])
+    ban(site.owner, source)
+    for node in site:
+        assert [status(node, source, extra) for extra in (b"X-Forwarded-For: 198.51.100.9\r\n", b"")] == [200, 403]
+
+
+def test_an_ipv6_entry_is_narrow_from_64_bits(make_cluster):
+    node = make_cluster(1)[0]
+    node.start(extra=("--listen.proxyProtocol.trusted", "127.0.0.1")).wait_ready()
+    node.api.put("routes", "web", {"host": HOST, "respond": {"status": 200}})
+    peer = b"PROXY TCP6 2001:db8::7 2001:db8:1::1 1000 80\r\n"
+    for entry, own in ("2001:db8::/63", 403), ("2001:db8::/64", 200):
+        node.api.put("settings", "default", {"trustedProxies": [entry]})
+        assert any(f"has {entry}; narrow" in text for text in ban(node, "2001:db8::7")["warnings"]) == (own == 403)
+        assert status(node, "127.0.0.1", prefix=peer) == own
+        assert status(node, "127.0.0.1", b"X-Forwarded-For: 2001:db8:2::1\r\n", peer) == 200
+
+
 def test_the_sender_of_a_listener_is_not_banned(site):
     balancer, port = new_address(), free_port()
     site.apply(*site.routes(proxyProtocol=True, allowPeers=[balancer])[2:3])
