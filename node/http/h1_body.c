@@ -113,7 +113,7 @@ static __attribute__((noinline)) void init_chunks(struct h1_body *body,
     body->trailers_left =
         limits->trailer_count != 0 ? limits->trailer_count : TRAILER_COUNT_DEFAULT;
     body->is_response = limits->is_response;
-    body->is_untidy = false;
+    body->is_untidy = body->has_bare_lf = body->skipped_cr = false;
     body->line_off = 0;
     body->overhead = 0;
     body->digits = 0;
@@ -359,6 +359,8 @@ static int skip_trailer(struct h1_body *body, char byte)
         body->trailers->data[body->line_off] = '\0';
     }
     body->is_untidy = true;
+    body->has_bare_lf |= byte == '\n' && !body->skipped_cr;
+    body->skipped_cr = byte == '\r';
     body->state = byte == '\n' ? STATE_TRAILER : STATE_TRAILER_SKIP;
     return body->trailer_bytes_left-- == 0 ? fail(body, H1_FAULT_TRAILER_TOO_BIG) : 0;
 }
@@ -383,7 +385,7 @@ static int take_response_byte(struct h1_body *body, char byte)
         body->state = STATE_EXT;
     }
     if (byte == '\n' && !follows_cr) {
-        body->is_untidy = true;
+        body->is_untidy = body->has_bare_lf = true;
         int rc = take_byte(body, '\r');
         if (rc != 0) {
             return rc;

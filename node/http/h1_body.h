@@ -43,7 +43,9 @@ struct h1_body {
     uint32_t trailer_bytes_left;
     uint32_t trailers_left;
     bool is_response;
-    bool is_untidy; /* public, with chunks: a request would have been refused */
+    bool is_untidy;   /* public, with chunks: a request would have been refused */
+    bool has_bare_lf; /* public, with is_untidy: a chunk line or a trailer ended without CR */
+    bool skipped_cr;  /* the last byte of a malformed trailer was CR */
 };
 
 /* What one call made of the bytes. */

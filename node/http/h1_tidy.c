@@ -27,8 +27,6 @@ struct head_repair {
     bool has_length;
     bool has_invalid_length;
     bool has_host;
-    bool has_crlf_line;
-    bool has_lf_field;
     bool is_chunked;
     bool is_ambiguous;
 };
@@ -227,16 +225,24 @@ static struct tidy_text take_line(struct tidy_text *rest, bool may_fold)
 
 static void put_head(struct head_repair *repair, struct tidy_text rest)
 {
-    struct tidy_text status = take_line(&rest, false);
-    repair->has_crlf_line = status.at[status.len] == '\r';
-    put_status_line(repair, status);
+    put_status_line(repair, take_line(&rest, false));
     for (struct tidy_text line = take_line(&rest, true); rest.len != 0;
          line = take_line(&rest, true)) {
-        repair->has_crlf_line |= line.at[line.len] == '\r';
-        repair->has_lf_field |= line.at[line.len] == '\n';
         put_field(repair, line);
     }
     put_framing(repair);
+}
+
+/* Covers every line of a head, including the status line and the empty one. */
+static unsigned line_ends_of(struct tidy_text head)
+{
+    unsigned ends = 0;
+    for (size_t i = 1; i < head.len; i++) {
+        if (head.at[i] == '\n') {
+            ends |= head.at[i - 1] == '\r' ? H1_ENDS_CRLF : H1_ENDS_LF;
+        }
+    }
+    return ends;
 }
 
 /* Another protocol fails here, without a wait for an empty line. */
@@ -288,9 +294,11 @@ int h1_tidy_response(struct h1_tidy *tidy, const char *bytes, size_t len,
     if (tidy->used == 0) {
         return len < head_max ? RC_AGAIN : refuse_size(head);
     }
-    put_head(&repair, (struct tidy_text){bytes + start, tidy->used - start});
+    const struct tidy_text original = {bytes + start, tidy->used - start};
+    put_head(&repair, original);
+    tidy->line_ends |= line_ends_of(original);
     /* Among CRLF, a line feed may be a client's input that the endpoint has copied into a value. */
-    if (repair.has_crlf_line && repair.has_lf_field) {
+    if (tidy->line_ends == H1_ENDS_MIXED) {
         repair.is_ambiguous = true;
         if (tidy->has_trusted_fields) {
             repair.lenient = H1_FAULT_CONTROL_BYTE;

@@ -11,12 +11,15 @@
 
 #define H1_TIDY_ADVICE "; set lenientResponses on the Backend to accept it"
 
+enum { H1_ENDS_CRLF = 1, H1_ENDS_LF = 2, H1_ENDS_MIXED = H1_ENDS_CRLF | H1_ENDS_LF };
+
 struct h1_tidy {
     /* Set by the caller; all else starts as zero. */
     enum h1_method method;
     bool is_lenient;
     bool has_trusted_fields; /* as of an auth service: mixed line ends need is_lenient */
-    size_t searched; /* the length of the input that last gave RC_AGAIN for this head, or 0 */
+    size_t searched;    /* the length of the input that last gave RC_AGAIN for this head, or 0 */
+    unsigned line_ends; /* H1_ENDS bits of the interim heads; the call adds those of this head */
 
     struct buf text;     /* what the head's spans refer to; deinitialize it after any result */
     size_t used;         /* the length of the original head */

@@ -569,6 +569,10 @@ static void on_done(struct subrequest *subrequest)
         cache_stream_finish(stream);
         cache_update_weight(fill->entry);
     }
+    if (subrequest->has_mixed_chunks && is_filling(fill) && fill->refusal == CACHE_ACCEPTED) {
+        refuse(fill, CACHE_REFUSED_AMBIGUOUS, fill->entry->status);
+        cache_remove(fill->entry);
+    }
     if (fill->stores_at_end && fill->refusal == CACHE_ACCEPTED) {
         store(fill);
     }

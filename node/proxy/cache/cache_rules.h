@@ -37,7 +37,7 @@ enum { CACHE_HEAD_MAX = 60000, CACHE_KEY_MAX = 32768, CACHE_TAGS_MAX = 1024, CAC
     X(CACHE_REFUSED_SIZE, "too-large", "the body is larger than cache.objectBytes")                \
     X(CACHE_REFUSED_HEAD, "head-size", "the response has too many headers or tags")                \
     X(CACHE_REFUSED_ROOM, "no-room", "the cache's size or the namespace's quota has no room")      \
-    X(CACHE_REFUSED_AMBIGUOUS, "ambiguous", "the response head is malformed and ambiguous")        \
+    X(CACHE_REFUSED_AMBIGUOUS, "ambiguous", "the response is malformed and ambiguous")             \
     X(CACHE_REFUSED_PURGED, "purged", "a purge arrived while the response was being fetched")      \
     X(CACHE_REFUSED_OUTDATED, "outdated", "the endpoint has sent or named a newer response")       \
     X(CACHE_REFUSED_TIMEOUT, "lock-timeout", "the response took longer than cache.lockTimeout")

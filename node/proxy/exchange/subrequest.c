@@ -289,6 +289,13 @@ bool exchange_replace_head(struct exchange *exchange, const struct http_message 
     return head != NULL;
 }
 
+bool subrequest_note_mixed_chunks(const struct exchange *exchange)
+{
+    struct subrequest *subrequest = of_side(exchange->client);
+    subrequest->has_mixed_chunks = true;
+    return subrequest->on_data == NULL;
+}
+
 void subrequest_pause(struct subrequest *subrequest, bool pause)
 {
     exchange_client_full(subrequest->side.exchange, pause);

@@ -21,13 +21,14 @@ struct subrequest {
     /* The owner sets these before subrequest_send. on_done runs once, possibly within that call. */
     void (*on_done)(struct subrequest *subrequest);
     void *owner;
-    /* With these the response streams to the owner, and only `failure` is set below. Either may
-     * free the subrequest. */
+    /* With these the response streams to the owner, and only the next two results are set. Either
+     * may free the subrequest. */
     void (*on_head)(struct subrequest *subrequest, const struct http_message *response);
     void (*on_data)(struct subrequest *subrequest, const char *bytes, size_t len);
 
     /* The result. */
-    enum reason failure; /* REASON_NONE: the response is complete */
+    enum reason failure;   /* REASON_NONE: the response is complete */
+    bool has_mixed_chunks; /* a chunk line or trailer ended in a bare LF, unlike the head */
     uint16_t status;
     struct buf fields;  /* end-to-end headers, without Date and those of content type and framing */
     char *content_type; /* may be NULL */
@@ -42,6 +43,10 @@ struct subrequest {
     struct task task;
     struct subrequest *prev, *next;
 };
+
+/* For the endpoint's codec: sets has_mixed_chunks. Returns whether the node itself interprets the
+ * response. Otherwise it streams to an owner that passes it on to clients. */
+bool subrequest_note_mixed_chunks(const struct exchange *exchange);
 
 /* Both prepare a subrequest, and return NULL if its head is too large or it is part of a loop. */
 struct subrequest *subrequest_new(const struct exchange *parent, const struct proxy_service *to,

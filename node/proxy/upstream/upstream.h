@@ -52,13 +52,14 @@ struct upstream {
     struct upstream *idle_next;
     enum upstream_state state;
 
-    bool chunked : 1;      /* the request's body */
-    bool upgrade : 1;      /* the request asks for it */
-    bool request_done : 1; /* all of it was staged */
-    bool head_done : 1;    /* the final response head was read */
-    bool any_byte : 1;     /* of this response */
-    bool keep : 1;         /* both sides allow another request */
-    bool untidy : 1;       /* a response head needed repairs, so this is the last request */
+    bool chunked : 1;       /* the request's body */
+    bool upgrade : 1;       /* the request asks for it */
+    bool request_done : 1;  /* all of it was staged */
+    bool head_done : 1;     /* the final response head was read */
+    bool any_byte : 1;      /* of this response */
+    bool keep : 1;          /* both sides allow another request */
+    bool untidy : 1;        /* a response head needed repairs, so this is the last request */
+    unsigned line_ends : 2; /* with untidy: the H1_ENDS bits of this response's heads */
     bool held : 1;
     bool eof : 1;
     bool was_reset : 1;        /* without a FIN before */

@@ -4,6 +4,7 @@
 #include "node/http/h1_tidy.h"
 #include "node/proxy/exchange/exchange_stream.h"
 #include "node/proxy/exchange/spare_buffers.h"
+#include "node/proxy/exchange/subrequest.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/upstream/upstream_int.h"
 
@@ -164,15 +165,6 @@ static void read_keep_alive(struct upstream *up, const struct h1_head *head, con
     up->idle_ms = MIN(idle_ms, (uint32_t)ENDPOINT_IDLE_MS_MAX);
 }
 
-/* The response is complete. May end the exchange and the connection. */
-void upstream_response_done(struct upstream *up, size_t surplus)
-{
-    if (surplus != 0 || up->body.is_untidy) {
-        up->keep = false; /* bytes that nobody asked for: out of step */
-    }
-    exchange_response_end(up->side.exchange, http_fields_of(&up->trailers));
-}
-
 /* Drops the connection after an invalid response, and gives the access log the cause. */
 static void reject_response(struct upstream *up, const char *why, const char *advice,
                             size_t received)
@@ -182,6 +174,37 @@ static void reject_response(struct upstream *up, const char *why, const char *ad
                    advice);
     access_note(up->side.exchange, ACCESS_ITEM_CAUSE, cause, strlen(cause));
     upstream_lose(up, LOST_GARBLED);
+}
+
+static bool is_lenient(const struct upstream *up)
+{
+    worker_online(worker_of(up));
+    return backend_endpoints(up->side.exchange->backend)->policy.lenient_responses;
+}
+
+/* Returns false if it has dropped the connection. */
+static __attribute__((noinline)) bool accept_untidy_end(struct upstream *up)
+{
+    const struct exchange *exchange = up->side.exchange;
+    bool has_lf_head = up->untidy && up->line_ends == H1_ENDS_LF;
+    bool is_mixed = up->body.is_untidy && up->body.has_bare_lf && !has_lf_head;
+    up->keep = false;
+    if (is_mixed && exchange->is_subrequest && subrequest_note_mixed_chunks(exchange) &&
+        !is_lenient(up)) {
+        reject_response(up, "the chunks mix line ends", H1_TIDY_ADVICE, exchange->bytes_out);
+        return false;
+    }
+    return true;
+}
+
+/* The response is complete. May end the exchange and the connection. */
+void upstream_response_done(struct upstream *up, size_t surplus)
+{
+    /* A surplus is bytes that nobody asked for: out of step. */
+    if ((surplus != 0 || up->body.is_untidy) && !accept_untidy_end(up)) {
+        return;
+    }
+    exchange_response_end(up->side.exchange, http_fields_of(&up->trailers));
 }
 
 /* Passes on the head in worker->response. Returns false if it has dropped the connection. */
@@ -245,12 +268,6 @@ static const struct h1_limits head_limits = {
     .target_bytes = UPSTREAM_HEAD_BYTES_MAX,
 };
 
-static bool is_lenient(const struct upstream *up)
-{
-    worker_online(worker_of(up));
-    return backend_endpoints(up->side.exchange->backend)->policy.lenient_responses;
-}
-
 static const char *describe_refusal(const struct upstream *up, const char *bytes, size_t len)
 {
     if (len < 9 || memcmp(bytes + 3, "\4\0\0\0\0\0", 6) != 0) { /* SETTINGS */
@@ -263,13 +280,18 @@ static const char *describe_refusal(const struct upstream *up, const char *bytes
 static __attribute__((noinline)) size_t take_untidy_head(struct upstream *up, const char *bytes,
                                                          size_t len)
 {
+    if (!up->untidy) { /* the strict parser has read any interim heads */
+        up->line_ends = up->interims != 0 ? H1_ENDS_CRLF : 0;
+    }
     struct h1_tidy tidy = {.method = up->method,
                            .is_lenient = is_lenient(up),
                            .has_trusted_fields = up->side.exchange->is_subrequest,
-                           .searched = up->searched};
+                           .searched = up->searched,
+                           .line_ends = up->line_ends};
     int rc = h1_tidy_response(&tidy, bytes, len, &head_limits, &worker_of(up)->response);
     size_t used = 0;
     up->untidy = true;
+    up->line_ends = tidy.line_ends & H1_ENDS_MIXED;
     up->searched = rc == RC_AGAIN ? (uint32_t)len : 0;
     if (rc == RC_OK) {
         up->side.exchange->is_ambiguous |= tidy.is_ambiguous;

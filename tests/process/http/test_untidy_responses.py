@@ -14,6 +14,24 @@ from support.wait import until
 FIELDS = rb"([\w-]+:[\t -~\x80-\xff]*\r\n)*\r\n"
 CANONICAL = re.compile(rb"(HTTP/1\.1 \d{3} [\t -~\x80-\xff]*\r\n%s)+(hello|5\r\nhello\r\n0\r\n%s)?" % (FIELDS, FIELDS))
 CACHEABLE = b"Cache-Control: max-age=600"
+MIXED = {
+    "status line": response(LENGTH, CACHEABLE).replace(b"\r\n", b"\n", 1),
+    "last field": response(LENGTH, CACHEABLE).replace(b"\r\n\r\n", b"\n\r\n"),
+    "empty line": response(LENGTH, CACHEABLE).replace(b"\r\n\r\n", b"\r\n\n"),
+    "all but the empty line": response(LENGTH, CACHEABLE).replace(b"\r\n", b"\n", 3),
+    "interim head": b"HTTP/1.1 103 Hints\n\n" + response(LENGTH, CACHEABLE),
+    "interim status line": b"HTTP/1.1 103 Hints\n\r\n" + response(LENGTH, CACHEABLE),
+    "all but the interim head": b"HTTP/1.1 103 Hints\r\n\r\n" + response(LENGTH, CACHEABLE).replace(b"\r", b""),
+    "chunk size": response(CHUNKED, CACHEABLE, body=b"5\nhello\r\n0\r\n\r\n"),
+    "chunk data": response(CHUNKED, CACHEABLE, body=b"5\r\nhello\n0\r\n\r\n"),
+    "trailer": response(CHUNKED, CACHEABLE, body=b"5\r\nhello\r\n0\r\nA: 1\nB: 2\r\n\r\n"),
+    "malformed trailer": response(CHUNKED, CACHEABLE, body=b"5\r\nhello\r\n0\r\nA: \1\nB: 2\r\n\r\n"),
+    "last line": response(CHUNKED, CACHEABLE, body=b"5\r\nhello\r\n0\r\n\n"),
+}
+UNIFORM = {
+    "line feeds": (b"HTTP/1.1 103 Hints\r\n\r\n" + response(CHUNKED, CACHEABLE, body=CHUNKS)).replace(b"\r", b""),
+    "other repairs": response(CHUNKED, CACHEABLE, body=b"5 \r\nhello\r\n0\r\nno colon\r\n\r\n"),
+}
 
 
 def serve(site, raw, **spec):
@@ -85,6 +103,31 @@ def test_the_cache_stores_no_guess(site, raw, fetches):
     host, origin = serve(site, raw, lenientResponses=True, policy={"cache": {}})
     assert [site.owner.get(host).body for _ in range(2)] == [BODY] * 2
     assert len(origin.requests) == fetches
+
+
+def test_the_cache_stores_no_response_that_mixes_line_ends(site):
+    host, origin = serve(site, b"", policy={"cache": {}})
+    stored = set()
+    for index, (name, origin.answer) in enumerate((MIXED | UNIFORM).items()):
+        origin.requests.clear()
+        wire = site.closing(dial(site.front.http_port))
+        assert [get(wire, f"/{index}", host)[::2] for _ in range(2)] == [(200, BODY)] * 2, name
+        if len(origin.requests) == 1:
+            stored.add(name)
+    assert stored == set(UNIFORM)
+
+
+def test_an_auth_service_that_mixes_line_ends_needs_the_option(site):
+    service = site.closing(Script())
+    site.apply(backend("mixing", service.address))
+    host, _ = serve(site, response(LENGTH), policy={"auth": {"forward": {"backend": "mixing", "timeout": "1m"}}})
+
+    def accepted():
+        return {name for name, service.answer in (MIXED | UNIFORM).items() if site.front.get(host).status == 200}
+
+    assert accepted() == set(UNIFORM)
+    site.apply(backend("mixing", service.address, lenientResponses=True))
+    assert accepted() == set(MIXED | UNIFORM)
 
 
 @pytest.mark.parametrize("raw, is_lenient", [(b"HTTP/1.1 200 OK\r\n\n", False), (response(b"no colon"), True)])
