@@ -133,8 +133,9 @@ PEERS = {
 }
 
 
-def served_by(peer, origin):
-    """The responses that the peer serves. It runs without privileges."""
+@contextlib.contextmanager
+def running(peer, origin):
+    """Runs the peer without privileges in front of the origin, and yields its port."""
     arguments, config = PEERS[peer]
     port = free_port()
 
@@ -151,6 +152,12 @@ def served_by(peer, origin):
                               env={"HOME": folder, "PATH": os.environ["PATH"]}) as process:
             try:
                 until(listens, f"{peer} listens")
-                return {raw for index, raw in enumerate(RESPONSES) if is_served(fetch(port, "peer.test", f"/{index}"))}
+                yield port
             finally:
                 process.kill()
+
+
+def served_by(peer, origin):
+    """The responses that the peer serves."""
+    with running(peer, origin) as port:
+        return {raw for index, raw in enumerate(RESPONSES) if is_served(fetch(port, "peer.test", f"/{index}"))}

@@ -323,6 +323,7 @@ struct proxy_backend compile_backend(const Skein__BackendSpec *spec,
         .proxy_tlvs = compile_tlvs(spec),
         .client_ports = backend_client_ports(spec),
         .lenient_responses = spec->lenient_responses,
+        .sends_continue = spec->send_continue,
     };
     compile_balance(spec, settings, &backend);
     /* Settings may supply a balance that binds requests to endpoints, which goes first. */

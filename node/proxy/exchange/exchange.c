@@ -452,7 +452,9 @@ void exchange_upstream_full(struct exchange *exchange, bool full)
 void exchange_interim(struct exchange *exchange, const struct http_message *response)
 {
     exchange->interim_sent = true;
-    exchange->client->ops->interim(exchange->client, response);
+    if (response->head->status != 100 || !exchange->continue_sent) {
+        exchange->client->ops->interim(exchange->client, response);
+    }
 }
 
 /* Returns false if a source or a local response has replaced this one. The latter ends the

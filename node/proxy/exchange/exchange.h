@@ -223,8 +223,9 @@ struct exchange {
     bool has_source : 1;      /* `upstream` is no endpoint; see response_source.h */
     bool slot_moved : 1;      /* it has no slot at `endpoint` any more, but a reference */
     bool has_large_body : 1;
-    bool is_ambiguous : 1; /* a response head was; see h1_tidy.h */
-    uint8_t cache_result;  /* enum cache_result */
+    bool is_ambiguous : 1;  /* a response head was; see h1_tidy.h */
+    bool continue_sent : 1; /* the client has got the node's own 100 Continue */
+    uint8_t cache_result;   /* enum cache_result */
     uint8_t grpc_status;
     uint8_t tracing;        /* enum tracing_mode */
     uint8_t request_id_len; /* 0: none was made */

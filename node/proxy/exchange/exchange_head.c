@@ -9,6 +9,7 @@
 #include "node/proxy/exchange/exchange_tls.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/identity.h"
+#include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/policy.h"
 
@@ -56,6 +57,19 @@ static bool count_hop(const struct h1_head *head, const char *bytes, struct buf 
     return true;
 }
 
+/* Applies the Backend's sendContinue. A fallback does not get an expectation that has been met. */
+static void meet_expectation(struct exchange *exchange, const struct h1_head *head,
+                             struct h1_out *how)
+{
+    if (!exchange->continue_sent && !backend_endpoints(exchange->backend)->policy.sends_continue) {
+        return;
+    }
+    how->drop |= H1_BIT(H1_EXPECT);
+    if (head->expect_continue && exchange->trace == NULL) {
+        request_send_continue(exchange);
+    }
+}
+
 /* Runs the steps that add or remove fields. Each appends to the worker's field list. */
 static __attribute__((noinline)) enum reason
 edit_request(struct exchange *exchange, const struct exchange_request *request,
@@ -93,7 +107,13 @@ edit_request(struct exchange *exchange, const struct exchange_request *request,
     }
     how->extra = added->data;
     how->extra_len = added->len;
-    return added->full ? REASON_HEADERS_TOO_BIG : REASON_NONE;
+    if (added->full) {
+        return REASON_HEADERS_TOO_BIG;
+    }
+    if (UNLIKELY((head->present & H1_BIT(H1_EXPECT)) != 0)) {
+        meet_expectation(exchange, head, how);
+    }
+    return REASON_NONE;
 }
 
 /* Into a chunk of the exchange's. */
@@ -143,7 +163,8 @@ enum reason exchange_build_head(struct exchange *exchange, const struct exchange
         .te_trailers = head->te_trailers,
     };
     if (exchange->policy != NULL || base != NULL || exchange->rule->termination != PROXY_PLAIN ||
-        exchange->rule->appends_for_proxies || (head->present & H1_BIT(H1_MAX_FORWARDS)) != 0 ||
+        exchange->rule->appends_for_proxies ||
+        (head->present & (H1_BIT(H1_MAX_FORWARDS) | H1_BIT(H1_EXPECT))) != 0 ||
         loop_is_possible(head, &how)) {
         enum reason reason = edit_request(exchange, request, path, base, &how);
         if (reason != REASON_NONE) {

@@ -53,8 +53,13 @@ static bool claim_and_want_more(struct request_buffer *buffer, const struct exch
     return !buffer->exhausted && !exchange->request_done && exchange->body.len <= buffer->max_bytes;
 }
 
-void request_send_continue(struct client_side *client)
+void request_send_continue(struct exchange *exchange)
 {
+    if (exchange->continue_sent) {
+        return;
+    }
+    exchange->continue_sent = true;
+    struct client_side *client = exchange->client;
     static const char text[] = "HTTP/1.1 100 Continue\r\n\r\n";
     const struct h1_limits limits = {sizeof(text), 1, sizeof(text)};
     struct h1_scan scan = {0};
@@ -81,7 +86,7 @@ bool filter_buffer_request(const struct filter *filter, struct request_buffer *b
         /* The endpoint must not get the expectation, or the client would get a second 100. */
         request->head->expect_continue = false;
         h1_drop_named(request->head, request->bytes, "Expect", strlen("Expect"));
-        request_send_continue(exchange->client);
+        request_send_continue(exchange);
     }
     filter_suspend(filter, timeout_ms, REASON_NONE);
     exchange->suspension->buffer = buffer;

@@ -58,8 +58,8 @@ void request_buffer_release(struct request_buffer *buffer);
 /* For the exchange: more of the body, or its end, has arrived during a suspension. */
 void request_buffer_update(struct exchange *exchange);
 
-/* Sends the node's own 100 Continue. */
-void request_send_continue(struct client_side *client);
+/* Sends the node's own 100 Continue, unless it has done so. The client then gets no other. */
+void request_send_continue(struct exchange *exchange);
 
 /* ---- A copy of a request head that outlives the scratch memory of the worker ---- */
 

@@ -171,14 +171,14 @@ static void on_timeout(struct wheel_timer *timer)
 static void on_continue_timeout(struct wheel_timer *timer)
 {
     struct mux_stream *stream = CONTAINER_OF(timer, struct mux_stream, continue_timer);
-    const struct exchange *exchange = stream->side.exchange;
+    struct exchange *exchange = stream->side.exchange;
     if (stream->id == 0) { /* the probe has at least caused no reset */
         stream->mux->input_ms = worker_now(exchange->worker);
         mux_stream_schedule(stream);
     } else if (!stream->continued && !stream->head_done && !stream->request_done &&
                exchange->bytes_in == 0) {
         stream->continued = true;
-        request_send_continue(exchange->client);
+        request_send_continue(exchange);
     }
 }
 
