@@ -275,7 +275,7 @@ class Script:
         self._lock = threading.Lock()
         self._wires = []
         self._closed = False
-        self.listener = socket.socket()
+        self.listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self.listener.bind((host, port or free_port()))
         self.listener.listen(4096)

@@ -22,6 +22,7 @@
 #include "node/control/ownership/zone_load.h"
 #include "node/control/routing/reservation.h"
 #include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_prompts.h"
 #include "node/control/routing/routing_share.h"
 #include "node/proxy/api/proxy_clocks.h"
 #include "node/proxy/api/proxy_datagrams.h"
@@ -516,6 +517,7 @@ static void ownership_tick(void *self, struct control *control)
     avoid_unreachable(ownership);
     watch_agreement(ownership);
     routing_shards_tick(control->routing);
+    routing_prompt_lookups(control->routing);
     forward_tick(ownership->forward);
     load_tick(&ownership->load, control->routing, control->core);
     zone_loads_tick(&ownership->zone_loads, ownership->proxy, control->core, ownership->view);

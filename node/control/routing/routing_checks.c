@@ -20,6 +20,7 @@
 #include "node/control/routing/routing_check_specs.h"
 #include "node/control/routing/routing_srv.h"
 #include "node/net/fair_queue.h"
+#include "node/proxy/api/proxy_failures.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -104,6 +105,9 @@ static void set_verdict(struct watched *watched, enum proxy_health verdict)
     backend_health(pool->routing->proxy, pool->backend, &watched->addr, verdict);
     if (pool_counts_down(pool, before) || verdict == PROXY_HEALTH_DOWN) {
         srv_health_changed(pool, &watched->addr);
+    }
+    if (verdict == PROXY_HEALTH_DOWN) {
+        backend_report_failure(pool->backend);
     }
     log_verdict(watched, before);
 }

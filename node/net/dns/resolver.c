@@ -20,6 +20,7 @@
 #include "node/base/timesrc.h"
 #include "node/net/agenda.h"
 #include "node/net/dns/resolver_int.h"
+#include "node/net/dns/resolver_pace.h"
 #include "node/net/dns/resolver_pool.h"
 
 #include <netdb.h>
@@ -80,7 +81,10 @@ struct resolver_name {
     bool is_denied;
     bool is_held[DNS_FAMILIES];     /* the last look-up did not confirm these addresses */
     uint64_t good_ms[DNS_FAMILIES]; /* when they were found */
-    uint64_t look_up_ms;            /* the next one */
+    uint64_t look_up_ms;            /* the next regular one */
+    struct lookup_pace pace;        /* of the extra ones */
+    bool is_extra;                  /* the job is one of those */
+    bool has_moved;                 /* the job has changed the addresses or records */
     UT_hash_handle hh;
 };
 
@@ -96,6 +100,7 @@ struct resolver {
     struct resolver_watch *told;
     struct agenda agenda;
     struct rng rng;
+    uint64_t extra_budget_ms; /* see pace_take */
     uint64_t succeeded;
     uint64_t failed;
 };
@@ -177,7 +182,7 @@ static bool is_in_use(const struct resolver_name *name, size_t family)
 static void plan(struct resolver_name *name, uint64_t now)
 {
     struct resolver *resolver = name->resolver;
-    uint64_t due = name->job == NULL ? name->look_up_ms : UINT64_MAX;
+    uint64_t due = name->job == NULL ? MIN(name->look_up_ms, pace_due_ms(&name->pace)) : UINT64_MAX;
     struct resolver_watch *watch;
     if (name->watches == NULL) {
         due = now + MEMORY_MS;
@@ -194,13 +199,19 @@ static void plan(struct resolver_name *name, uint64_t now)
     }
 }
 
-static uint64_t interval_of(const struct resolver_name *name)
+static uint64_t shortest_interval(const struct resolver_name *name)
 {
     uint64_t interval_ms = UINT64_MAX;
     struct resolver_watch *watch;
     DL_FOREACH (name->watches, watch) {
         interval_ms = MIN(interval_ms, watch->interval_ms);
     }
+    return interval_ms;
+}
+
+static uint64_t interval_of(const struct resolver_name *name)
+{
+    uint64_t interval_ms = shortest_interval(name);
     if (name->failures == 0 || interval_ms <= RESOLVER_RETRY_MS) {
         return interval_ms;
     }
@@ -290,7 +301,7 @@ static bool is_only_in_dns(const struct resolver_name *name)
 
 static void on_answer(void *arg, struct dns_answer *answer);
 
-static void look_up(struct resolver_name *name)
+static void look_up(struct resolver_name *name, bool is_extra)
 {
     struct resolver *resolver = name->resolver;
     static const struct dns_search no_search;
@@ -309,12 +320,14 @@ static void look_up(struct resolver_name *name)
     struct resolver_job *job = mem_new(sizeof(*job));
     job->name = name;
     job->host = mem_strndup(name->host, len);
-    job->failing = name->error != NULL;
+    job->failing = name->error != NULL || is_extra; /* both leave room for regular ones */
     /* A name of several tenants waits in a queue of that group, which no single one can fill. */
     for (const struct resolver_watch *watch = name->watches; watch != NULL; watch = watch->next) {
         job->tenant |= watch->tenant;
     }
     name->job = job;
+    name->is_extra = is_extra;
+    name->has_moved = false;
     name->source = source;
     memset(name->outcomes, 0, sizeof(name->outcomes));
     MEM_FREE(name->dns_failure);
@@ -356,6 +369,7 @@ static void take_records(struct resolver_name *name, const struct dns_records *r
         mem_free(name->records);
         name->records = count > 0 ? mem_dup(records->services, bytes) : NULL;
         name->count = count;
+        name->has_moved = true;
         tell_all(name);
     }
 }
@@ -433,6 +447,7 @@ static bool take_addrs(struct resolver_name *name, struct resolver_job *job)
         mem_free(name->addrs);
         name->addrs = mem_dup(job->addrs, job->count * sizeof(*job->addrs));
         name->count = job->count;
+        name->has_moved = true;
     }
     return !same;
 }
@@ -501,27 +516,78 @@ static void expire(struct resolver_name *name, uint64_t now)
     }
 }
 
+static void finish_regular(struct resolver_name *name, struct resolver_job *job, uint64_t now)
+{
+    bool changed = take_result(name, job, now) || name->pending;
+    name->pending = false;
+    if (changed) {
+        tell_all(name);
+    }
+    if (name->watches != NULL) {
+        name->look_up_ms = now + with_jitter(name->resolver, interval_of(name));
+    }
+}
+
+/* Whether the job's result would start the hold of some addresses. */
+static bool has_failed(const struct resolver_name *name, const struct resolver_job *job)
+{
+    bool failed = job->rc != RC_OK;
+    for (size_t family = 0; family < DNS_FAMILIES && !failed; family++) {
+        failed = !name->is_held[family] && has_missed(name, job, family);
+    }
+    return failed;
+}
+
+/* A failure is ignored, because it could end a hold or slow the retries of regular look-ups. */
+static void finish_extra(struct resolver_name *name, struct resolver_job *job, uint64_t now)
+{
+    if (has_failed(name, job)) {
+        return;
+    }
+    uint32_t failures = name->failures;
+    if (take_result(name, job, now)) {
+        tell_all(name);
+    }
+    name->failures = MIN(name->failures, failures);
+    if (name->has_moved) { /* no failed connect will report the return of an address that it removed
+                            */
+        pace_extend(&name->pace, name->look_up_ms);
+    }
+}
+
+static void finish(struct resolver_name *name, struct resolver_job *job, uint64_t now)
+{
+    struct lookup_pace *pace = &name->pace;
+    /* Once the addresses of a missing name have expired, no connect can fail and prompt again. */
+    bool awaits_name = name->is_extra && job->rc != RC_OK;
+    name->job = NULL;
+    if (name->is_extra && now < name->look_up_ms) {
+        finish_extra(name, job, now);
+    } else {
+        finish_regular(name, job, now);
+    }
+    pace->last_ms = now;
+    pace->has_moved |= name->has_moved;
+    if (name->watches == NULL) {
+        return;
+    }
+    if (awaits_name && pace_gap_ms(pace) < shortest_interval(name)) {
+        pace_extend(pace, now + 2 * pace_gap_ms(pace)); /* a regular look-up may come between */
+    }
+    if (job->rc == RC_OK && name->ttl_ms > 0) {
+        name->look_up_ms = MIN(name->look_up_ms, now + name->ttl_ms);
+    }
+    expire(name, now);
+    plan(name, now);
+}
+
 static void on_done(void *arg, struct resolver_job *job)
 {
     struct resolver *resolver = arg;
     struct resolver_name *name = job->name;
     *(job->rc == RC_OK ? &resolver->succeeded : &resolver->failed) += 1;
     if (name != NULL) {
-        uint64_t now = time_mono_ms();
-        name->job = NULL;
-        bool changed = take_result(name, job, now) || name->pending;
-        name->pending = false;
-        if (changed) {
-            tell_all(name);
-        }
-        if (name->watches != NULL) {
-            name->look_up_ms = now + with_jitter(resolver, interval_of(name));
-            if (job->rc == RC_OK && name->ttl_ms > 0) {
-                name->look_up_ms = MIN(name->look_up_ms, now + name->ttl_ms);
-            }
-            expire(name, now);
-            plan(name, now);
-        }
+        finish(name, job, time_mono_ms());
     }
     resolver_job_free(job);
     deliver(resolver);
@@ -546,7 +612,7 @@ static void on_answer(void *arg, struct dns_answer *answer)
     struct resolver_name *name = arg;
     struct resolver_job *job = name->job;
     name->query = NULL;
-    if (answer->outcomes[0] != DNS_FAILED || answer->error == NULL) {
+    if (answer->error == NULL || (answer->outcomes[0] != DNS_FAILED && !name->is_extra)) {
         mem_free(name->origin);
         name->origin = answer->error == NULL ? mem_strdup(answer->origin) : NULL;
     }
@@ -589,7 +655,10 @@ static void on_moment(struct resolver_name *name, uint64_t now)
     }
     expire(name, now);
     if (name->job == NULL && name->look_up_ms <= now) {
-        look_up(name);
+        look_up(name, false);
+    } else if (name->job == NULL && pace_due_ms(&name->pace) <= now &&
+               pace_take(&name->pace, &name->resolver->extra_budget_ms, now)) {
+        look_up(name, true);
     }
     plan(name, now);
 }
@@ -722,6 +791,21 @@ void resolver_watch_times(struct resolver_watch *watch, uint64_t interval_ms, ui
         name->look_up_ms = MIN(name->look_up_ms, due);
         plan(name, now);
         arm(name->resolver);
+    }
+}
+
+void resolver_prompt(struct resolver_watch *watch, const struct addr *addr)
+{
+    struct resolver_name *name = watch->name;
+    uint64_t now = time_mono_ms();
+    uint64_t due = pace_due_ms(&name->pace);
+    pace_prompt(&name->pace, now);
+    if (pace_due_ms(&name->pace) != due) {
+        plan(name, now);
+        arm(name->resolver);
+    }
+    if (watch->srv != NULL) {
+        srv_set_prompt(watch->srv, addr);
     }
 }
 

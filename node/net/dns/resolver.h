@@ -82,6 +82,14 @@ const char *resolver_watch_host(const struct resolver_watch *watch);
 /* Other times, as in resolver_watch. Nothing is looked up at once because of it. */
 void resolver_watch_times(struct resolver_watch *watch, uint64_t interval_ms, uint64_t hold_ms);
 
+/*
+ * Reports that one of the watch's addresses cannot be reached, so the name may have moved. For a
+ * while, the name then gets extra look-ups between the regular ones, within the limits of
+ * resolver_pace.h. They never postpone a regular one, and a failed one changes nothing. With SRV,
+ * this also applies to the targets that have the address, or none.
+ */
+void resolver_prompt(struct resolver_watch *watch, const struct addr *addr);
+
 /* NULL is accepted. */
 void resolver_unwatch(struct resolver_watch *watch);
 

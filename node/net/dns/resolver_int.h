@@ -181,6 +181,9 @@ void srv_set_update(struct srv_set *set, const struct dns_srv *records, size_t c
  * at the next update. UINT64_MAX: never. */
 uint64_t srv_set_expiry_ms(const struct srv_set *set);
 
+/* Calls resolver_prompt for the targets that have this address and port, or no address. */
+void srv_set_prompt(const struct srv_set *set, const struct addr *addr);
+
 /* Add the targets' addresses and state to the view of the SRV name. */
 void srv_set_view(const struct srv_set *set, struct resolver_view *view);
 

@@ -183,6 +183,29 @@ void srv_set_update(struct srv_set *set, const struct dns_srv *records, size_t c
     merge(set);
 }
 
+static bool may_have_address(const struct srv_member *member, const struct addr *addr)
+{
+    struct resolver_view view;
+    resolver_view(member->watch, &view);
+    for (size_t i = 0; i < view.count; i++) {
+        struct addr own = view.addrs[i];
+        addr_set_port(&own, member->record.port);
+        if (addr_compare(&own, addr) == 0) {
+            return true;
+        }
+    }
+    return view.count == 0;
+}
+
+void srv_set_prompt(const struct srv_set *set, const struct addr *addr)
+{
+    for (size_t i = 0; i < set->member_count; i++) {
+        if (may_have_address(&set->members[i], addr)) {
+            resolver_prompt(set->members[i].watch, addr);
+        }
+    }
+}
+
 void srv_set_view(const struct srv_set *set, struct resolver_view *view)
 {
     view->pending = view->pending || (set->is_waiting && set->count == 0);

@@ -4,6 +4,7 @@
 #include "node/proxy/route/attempt.h"
 
 #include "node/base/log.h"
+#include "node/proxy/api/proxy_failures.h"
 #include "node/proxy/route/balance.h"
 #include "node/proxy/route/hold.h"
 
@@ -111,6 +112,7 @@ static void record(const struct attempt_context *context, const struct attempt_f
         }
         if (connecting) {
             endpoint_connect_failed(context->endpoint, context->now_ms);
+            backend_report_failure(context->backend);
         }
     }
 }

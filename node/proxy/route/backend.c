@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/api/proxy_failures.h"
 #include "node/proxy/limits/shared_slots.h"
 #include "node/proxy/route/balance.h"
 #include "node/proxy/route/catalog.h"
@@ -93,6 +94,20 @@ void backend_put(struct backend *backend)
     if (backend != NULL && refcnt_put(&backend->refs)) {
         qsbr_post_mt(&backend->catalog->qsbr, &backend->retired, backend_release);
     }
+}
+
+void backend_report_failure(struct backend *backend)
+{
+    if (!backend_endpoints(backend)->policy.has_names || atomic_load(&backend->is_reported) ||
+        atomic_exchange(&backend->is_reported, true)) {
+        return;
+    }
+    backend_ref(backend);
+    _Atomic(struct backend *) *stack = &backend->catalog->reported_backends;
+    struct backend *top = atomic_load(stack);
+    do {
+        backend->next_reported = top;
+    } while (!atomic_compare_exchange_weak(stack, &top, backend));
 }
 
 static int compare_entries(const void *left, const void *right)

@@ -129,8 +129,10 @@ struct backend {
     unsigned series_share;          /* enum series_share (catalog.h) */
     _Atomic bool touched;           /* it was asked for; else there is nothing to sum up */
     _Atomic uint8_t served;         /* see exchange_stream.h */
+    _Atomic bool is_reported;       /* it is in the catalog's reported_backends */
     struct endpoint_set *other_set; /* in a transaction: the next set, and then the replaced one */
     struct backend *next_changed;
+    struct backend *next_reported; /* while is_reported */
     size_t slot_count;
     _Atomic(struct endpoint_set *) set;     /* never NULL */
     _Atomic(struct backend_slot *) slots[]; /* by worker; see backend_slot */

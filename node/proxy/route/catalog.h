@@ -118,6 +118,8 @@ struct catalog {
     struct route_slot **other_slots; /* of the workers, for routes that are SERIES_NONE */
     struct series_budget backend_series;
     size_t endpoint_series_max;
+    /* A lock-free stack, in which each holds a reference; see api/proxy_failures.h. */
+    _Atomic(struct backend *) reported_backends;
     /* Tell workers that the endpoint gets nothing more; it may keep a reference. */
     void (*on_gone)(void *ctx, struct endpoint *endpoint);
     void *ctx;

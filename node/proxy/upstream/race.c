@@ -4,6 +4,7 @@
 #include "node/proxy/upstream/race.h"
 
 #include "node/base/mem.h"
+#include "node/proxy/api/proxy_failures.h"
 #include "node/proxy/io/poller.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/balance.h"
@@ -67,6 +68,10 @@ static void drop(struct race *race)
 static void race_failed(struct race *race)
 {
     endpoint_connect_failed(race->endpoint, worker_now(race->worker));
+    if (race->exchange != NULL) {
+        worker_online(race->worker);
+        backend_report_failure(race->exchange->backend);
+    }
     stat_add(&race->worker->stats, STAT_CONNECT_FAILED, 1);
     drop(race);
     race_end(race);
@@ -99,7 +104,8 @@ static void race_stands(struct race *race)
         drop(race); /* the other connect goes on */
     } else {
         exchange->race = NULL;
-        race->exchange = NULL; /* its place is the exchange's now */
+        race->exchange = NULL;                     /* its place is the exchange's now */
+        backend_report_failure(exchange->backend); /* the slow connect counts as failed */
         exchange_race_won(exchange, side, race->endpoint);
     }
     race_end(race);

@@ -15,6 +15,7 @@
 
 #include "node/proxy/api/proxy.h"
 #include "node/proxy/api/proxy_datagrams.h"
+#include "node/proxy/api/proxy_failures.h"
 #include "node/proxy/api/proxy_flows.h"
 #include "node/proxy/api/proxy_on_demand.h"
 #include "node/proxy/api/proxy_penalties.h"
@@ -174,6 +175,10 @@ void backend_health(struct proxy *proxy UNUSED, struct backend *backend,
 {
     assert_true(backend->live);
     backend->healths[health]++;
+}
+
+void backend_report_failure(struct backend *backend UNUSED)
+{
 }
 
 uint64_t backend_good_ms(const struct proxy *proxy UNUSED, const struct backend *backend UNUSED,

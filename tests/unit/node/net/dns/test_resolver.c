@@ -313,6 +313,19 @@ static void test_hold_runs_out_by_watcher(void **state)
     await(world, &world->a, "error");
 }
 
+static void test_a_prompt_also_finds_the_return_of_an_address(void **state)
+{
+    struct world *world = *state;
+    serve("web", "10.0.0.1:0 10.0.0.2:0", false);
+    watch(world, &world->a, "web", NEVER_MS, UINT64_MAX);
+    await(world, &world->a, "ok 10.0.0.1 10.0.0.2");
+    serve("web", "10.0.0.2:0", false);
+    resolver_prompt(world->a.watch, &(struct addr){0});
+    await(world, &world->a, "ok 10.0.0.2");
+    serve("web", "10.0.0.1:0 10.0.0.2:0", false);
+    await(world, &world->a, "ok 10.0.0.1 10.0.0.2");
+}
+
 static void test_failing_from_the_start(void **state)
 {
     struct world *world = *state;
@@ -471,6 +484,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_follows_changes, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_failure_holds, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_hold_runs_out_by_watcher, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_prompt_also_finds_the_return_of_an_address, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_failing_from_the_start, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_dead_names_do_not_block_others, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_slow_names_do_not_block_another_tenant, set_up,
