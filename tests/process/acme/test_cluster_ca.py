@@ -201,6 +201,9 @@ def test_only_an_admin_gives_a_route_an_ipv6_address(cluster, tmp_path):
         route["spec"]["tls"]["profile"] = "Modern"
         assert "an admin must apply" not in apply(node, route).text
         assert presented() != default
+    patch = node.ctl("patch", "route", "ip", "-n", "team", "-p", "metadata: {writtenBy: Tenant}")
+    assert patch.returncode == 0, patch.stderr
+    until(lambda: presented() == default, "an admin has withdrawn the mark")
 
 
 @pytest.mark.old_release
