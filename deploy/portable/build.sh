@@ -21,8 +21,8 @@ make_tree() {
     mkdir -p "$host"
     mv "$tree/lib" "$host/"
     # An older systemd blocks the calls that it does not know, such as clone3, and glibc falls back only
-    # after ENOSYS. ProcSubset would hide the kernel's FIPS mode.
-    sed -i 's/^\(SystemCallErrorNumber\)=.*/\1=ENOSYS/; /^ProcSubset=/d' "$host/lib/systemd/system/skeind.service"
+    # after ENOSYS.
+    sed -i 's/^\(SystemCallErrorNumber\)=.*/\1=ENOSYS/' "$host/lib/systemd/system/skeind.service"
     for file in $(cd "$tree" && find bin share -path share/doc/skein -prune -print -o -type f -print); do
         mkdir -p "$host/${file%/*}"
         ln -s "/opt/skein/current/$file" "$host/$file"

@@ -6,6 +6,7 @@
 #include "admin/server/problem.h"
 #include "gossip/core/clock.h"
 #include "gossip/core/transport.h"
+#include "node/base/kernel_file.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
@@ -240,6 +241,20 @@ json_t *cluster_warnings(const struct node *node)
     return warnings;
 }
 
+static void add_hidden_files(json_t *warnings)
+{
+    for (enum kernel_file file = 0; file < KERNEL_FILE_COUNT; file++) {
+        if (kernel_file_report(file) == KERNEL_REPORT_STATUS && kernel_file_is_hidden(file)) {
+            (void)json_array_append_new(
+                warnings,
+                json_sprintf(
+                    "%s is hidden from this node, so %s; remove ProcSubset from its systemd "
+                    "unit or the mask from its container, and restart it",
+                    kernel_file_path(file), kernel_file_effect(file)));
+        }
+    }
+}
+
 json_t *cluster_warnings_op(void *ctx, bool refresh)
 {
     struct node *node = ctx;
@@ -254,6 +269,7 @@ json_t *cluster_warnings_op(void *ctx, bool refresh)
         (void)json_array_append_new(warnings, problem_string(failover));
         mem_free(failover);
     }
+    add_hidden_files(warnings);
     return warnings;
 }
 

@@ -3,7 +3,7 @@
  */
 #include "node/app/heap.h"
 
-#include "node/base/file_read.h"
+#include "node/base/kernel_file.h"
 #include "node/base/timesrc.h"
 
 #include <malloc.h>
@@ -22,10 +22,10 @@ enum {
 
 static bool huge_pages_are_opt_in(void)
 {
-    char modes[64] = "";
-    (void)file_read_start("/sys/kernel/mm/transparent_hugepage/enabled", 0, modes,
-                          sizeof(modes) - 1);
-    return strstr(modes, "[madvise]") != NULL;
+    char modes[64];
+    return kernel_file_read(KERNEL_FILE_HUGE_PAGES, modes, sizeof(modes)) ==
+               KERNEL_FILE_IS_VISIBLE &&
+           strstr(modes, "[madvise]") != NULL;
 }
 
 void heap_setup(void)

@@ -4,6 +4,7 @@
 #include "node/app/dev.h"
 #include "node/app/heap.h"
 #include "node/app/node.h"
+#include "node/base/kernel_file.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
@@ -49,6 +50,11 @@ static int run(const struct settings *settings)
     }
     log_setup(resolved.log_level, resolved.log_json, settings->node_name);
     log_output_start();
+    for (enum kernel_file file = 0; file < KERNEL_FILE_COUNT; file++) {
+        if (kernel_file_report(file) != KERNEL_REPORT_NONE) {
+            kernel_file_log_if_hidden(file);
+        }
+    }
     if (settings->dev) {
         dev_announce(settings);
     }

@@ -2,7 +2,7 @@
  * What the parts count, one after the other, as Prometheus text.
  */
 #include "node/app/node.h"
-#include "node/base/file_read.h"
+#include "node/base/kernel_file.h"
 #include "node/base/log_output.h"
 #include "node/base/metrics_text.h"
 #include "node/control/status/status.h"
@@ -99,7 +99,7 @@ static uint64_t proc_stat(const char *text, int field)
 static uint64_t count_open_files(void)
 {
     uint64_t count = 0;
-    DIR *folder = opendir("/proc/self/fd");
+    DIR *folder = opendir(kernel_file_path(KERNEL_FILE_DESCRIPTORS));
     if (folder == NULL) {
         return 0;
     }
@@ -110,7 +110,7 @@ static uint64_t count_open_files(void)
     return count > 3 ? count - 3 : 0; /* ".", ".." and its own */
 }
 
-/* Unix time at which the machine started. The shipped unit hides /proc/stat, which has it too. */
+/* Unix time at which the machine started. A sandbox may hide /proc/stat, which has it too. */
 static uint64_t boot_time(void)
 {
     struct timespec up = {0};
@@ -123,20 +123,27 @@ static uint64_t boot_time(void)
 /* The names that every client library of Prometheus has. */
 static void metrics_process(struct buf *out)
 {
-    char text[1024] = "";
-    (void)file_read_start("/proc/self/stat", 0, text, sizeof(text) - 1);
-    long hertz = sysconf(_SC_CLK_TCK);
-    uint64_t ticks = hertz > 0 ? (uint64_t)hertz : 100;
+    char text[1024];
+    struct timespec used = {0};
+    (void)clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used); /* cannot fail */
     text_family(out, "process_cpu_seconds_total", "counter", "User and system time.");
     text_sample_real(out, "process_cpu_seconds_total", NULL,
-                     (double)(proc_stat(text, 14) + proc_stat(text, 15)) / (double)ticks);
-    text_gauge(out, "process_resident_memory_bytes", "Memory in RAM.",
-               proc_stat(text, 24) * (uint64_t)sysconf(_SC_PAGESIZE));
-    text_gauge(out, "process_virtual_memory_bytes", "Address space in use.", proc_stat(text, 23));
-    text_gauge(out, "process_threads", "Threads.", proc_stat(text, 20));
-    text_gauge(out, "process_start_time_seconds", "Start time of the process, as Unix time.",
-               boot_time() + proc_stat(text, 22) / ticks);
-    text_gauge(out, "process_open_fds", "Open file descriptors.", count_open_files());
+                     (double)used.tv_sec + (double)used.tv_nsec / 1e9);
+    if (kernel_file_read(KERNEL_FILE_PROCESS, text, sizeof(text)) == KERNEL_FILE_IS_VISIBLE) {
+        long hertz = sysconf(_SC_CLK_TCK);
+        uint64_t ticks = hertz > 0 ? (uint64_t)hertz : 100;
+        text_gauge(out, "process_resident_memory_bytes", "Memory in RAM.",
+                   proc_stat(text, 24) * (uint64_t)sysconf(_SC_PAGESIZE));
+        text_gauge(out, "process_virtual_memory_bytes", "Address space in use.",
+                   proc_stat(text, 23));
+        text_gauge(out, "process_threads", "Threads.", proc_stat(text, 20));
+        text_gauge(out, "process_start_time_seconds", "Start time of the process, as Unix time.",
+                   boot_time() + proc_stat(text, 22) / ticks);
+    }
+    uint64_t open_files = count_open_files();
+    if (open_files > 0) {
+        text_gauge(out, "process_open_fds", "Open file descriptors.", open_files);
+    }
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
         text_gauge(out, "process_max_fds", "Limit on open file descriptors.", limit.rlim_cur);

@@ -3,6 +3,8 @@
  * which were built for other versions. It sets no variable, so child commands are unaffected.
  * Only deploy/portable/bundle.sh compiles this file, as a library that it adds to each program.
  */
+#include "node/base/kernel_file.h"
+
 #include <errno.h>
 #include <nss.h>
 #include <openssl/crypto.h>
@@ -52,7 +54,7 @@ static const char *host_sources(void)
 static void warn_about_fips(void)
 {
     char line[64];
-    if (read_line("/proc/sys/crypto/fips_enabled", "1", line, sizeof(line)) ||
+    if (read_line(kernel_file_path(KERNEL_FILE_FIPS), "1", line, sizeof(line)) ||
         read_line("/etc/crypto-policies/state/current", "FIPS", line, sizeof(line))) {
         (void)fprintf(stderr,
                       "%s: warning: this host is in FIPS mode, but the OpenSSL of this package is "

@@ -5,6 +5,7 @@
 
 #include "node/base/crash_config.h"
 #include "node/base/file_read.h"
+#include "node/base/kernel_file.h"
 
 #include <poll.h>
 #include <pthread.h>
@@ -64,7 +65,8 @@ void stall_set_reporter(void (*report)(uint64_t subject))
 static void read_task_file(pid_t thread, const char *name, char text[PROC_TEXT_MAX])
 {
     char path[PROC_TEXT_MAX];
-    (void)snprintf(path, sizeof(path), "/proc/self/task/%d/%s", (int)thread, name);
+    (void)snprintf(path, sizeof(path), "%s/%d/%s", kernel_file_path(KERNEL_FILE_THREADS),
+                   (int)thread, name);
     memset(text, 0, PROC_TEXT_MAX);
     (void)file_read_start(path, 0, text, PROC_TEXT_MAX - 1);
 }
@@ -75,12 +77,12 @@ __attribute__((no_sanitize("thread"))) static uint64_t read_subject(const struct
     return *watch->thread_subject;
 }
 
-/* A debugger or a disk stops a thread whatever it works on. */
+/* A debugger or a disk stops a thread whatever it works on. So might an unknown state. */
 static bool is_stopped_from_outside(pid_t thread)
 {
     char text[PROC_TEXT_MAX];
     read_task_file(thread, "stat", text);
-    return strstr(text, ") t ") != NULL || strstr(text, ") D ") != NULL;
+    return text[0] == '\0' || strstr(text, ") t ") != NULL || strstr(text, ") D ") != NULL;
 }
 
 /* Moves *counted_ms toward the total, by at most one sample. The kernel adds a long wait late. */
@@ -112,6 +114,9 @@ static void sample_watch(struct stall_watch *watch)
     uint64_t own_ms = SAMPLE_MS - take_elapsed(&watch->queued_ms, queued_ms);
     uint64_t busy_ms = take_elapsed(&watch->cpu_ms, cpu_ms);
     busy_ms = watch->is_control ? MIN(busy_ms, own_ms) : 0;
+    if (text[0] == '\0') { /* the thread may be busy, or wait for a CPU */
+        busy_ms = own_ms;
+    }
     own_ms -= busy_ms - busy_ms / CONTROL_CPU_DIVISOR;
     watch->stalled_ms += own_ms;
 

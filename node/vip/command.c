@@ -3,6 +3,7 @@
  */
 #include "node/vip/command.h"
 
+#include "node/base/kernel_file.h"
 #include "node/base/timesrc.h"
 
 #include <errno.h>
@@ -43,7 +44,8 @@ static int spawn(char *const *argv, int fd, pid_t *ret_pid)
                                               POSIX_SPAWN_SETSID);
     int code = posix_spawn_file_actions_adddup2(&actions, fd, PROGRAM_FD);
     if (code == 0) {
-        code = posix_spawn(ret_pid, "/proc/self/exe", &actions, &attr, argv, environ);
+        code = posix_spawn(ret_pid, kernel_file_path(KERNEL_FILE_PROGRAM), &actions, &attr, argv,
+                           environ);
     }
     (void)posix_spawnattr_destroy(&attr);
     (void)posix_spawn_file_actions_destroy(&actions);

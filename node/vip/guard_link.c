@@ -4,6 +4,7 @@
  */
 #include "node/vip/guard_link.h"
 
+#include "node/base/kernel_file.h"
 #include "node/vip/guard.h"
 
 #include <errno.h>
@@ -76,8 +77,8 @@ int guard_link_start(struct guard_link *link, const char *program, uint32_t fenc
         (void)setsockopt(pair[0], SOL_SOCKET, SO_SNDBUF, &size,
                          sizeof(size)); /* as far as it goes */
     }
-    int rc =
-        spawn(program != NULL ? program : "/proc/self/exe", pair[1], fence_ms, &link->pid, err);
+    int rc = spawn(program != NULL ? program : kernel_file_path(KERNEL_FILE_PROGRAM), pair[1],
+                   fence_ms, &link->pid, err);
     (void)close(pair[1]);
     if (rc != RC_OK) {
         (void)close(pair[0]);

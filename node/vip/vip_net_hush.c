@@ -5,12 +5,8 @@
  * so those get them too while there is a quiet or an anycast address.
  */
 #include "node/base/check.h"
+#include "node/base/kernel_file.h"
 #include "node/vip/vip_net_int.h"
-
-#include <fcntl.h>
-#include <unistd.h>
-
-enum { ARP_IGNORE_HOST = 3, ARP_ANNOUNCE_BEST = 2 }; /* Linux, networking/ip-sysctl */
 
 struct vip_arp *vip_net_find_arp(struct vip_net *net, int ifindex)
 {
@@ -27,30 +23,57 @@ static bool ignores_host_scope(uint32_t arp_ignore)
     return arp_ignore != 0 && arp_ignore != 4;
 }
 
-/* The kernel applies the greater of this and the interface's value. 0 if it cannot be read. */
-static uint32_t arp_ignore_of_all(void)
+/* The kernel applies the greater of this and the interface's value. False and 0 if it is hidden. */
+static bool read_arp_ignore_of_all(uint32_t *ret_value)
 {
-    char digit = '0';
-    int fd = open("/proc/sys/net/ipv4/conf/all/arp_ignore", O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return 0;
+    char text[2];
+    bool is_known =
+        kernel_file_read(KERNEL_FILE_ARP_IGNORE, text, sizeof(text)) == KERNEL_FILE_IS_VISIBLE &&
+        text[0] >= '0' && text[0] <= '9';
+    *ret_value = is_known ? (uint32_t)(text[0] - '0') : 0;
+    return is_known;
+}
+
+/*
+ * Whether the link may have to answer ARP for a service address of the operator on another link. An
+ * operator who does not want that, as for direct server return, sets arp_ignore on that link too.
+ */
+static bool answers_for_other_links(const struct machine *machine, int ifindex)
+{
+    for (size_t i = 0; i < machine->address_count; i++) {
+        const struct netlink_address *own = &machine->addresses[i];
+        const struct netlink_link *link = machine_link(machine, own->ifindex);
+        if (own->address.sa.sa_family == AF_INET && !own->host_scope && own->ifindex != ifindex &&
+            link != NULL && link->arp_ignore == 0 && (link->loopback || own->prefix == 32)) {
+            return true;
+        }
     }
-    bool is_digit = read(fd, &digit, 1) == 1 && digit >= '0' && digit <= '9';
-    (void)close(fd);
-    return is_digit ? (uint32_t)(digit - '0') : 0;
+    return false;
+}
+
+static uint32_t choose_arp_ignore(const struct vip_net *net, const struct vip_arp *arp)
+{
+    uint32_t of_all = 0;
+    bool is_known = read_arp_ignore_of_all(&of_all);
+    if (ignores_host_scope(MAX(arp->ignore, of_all))) {
+        return arp->ignore;
+    }
+    /* A hidden value may be 1 or 2, which 3 would override although they are stricter. */
+    if (!is_known && !answers_for_other_links(&net->machine, arp->ifindex)) {
+        return ARP_IGNORE_OTHER_LINKS;
+    }
+    return ARP_IGNORE_HOST;
 }
 
 static int hush(struct vip_net *net, const struct vip_arp *arp, struct err_info *err)
 {
-    uint32_t of_all = arp_ignore_of_all();
-    bool hushed = ignores_host_scope(MAX(arp->ignore, of_all));
     struct guard_record record = {
         .op = GUARD_ARP, .ifindex = arp->ifindex, .ignore = arp->ignore, .announce = arp->announce};
     int rc = vip_net_tell(net, &record, err);
-    return rc != RC_OK ? rc
-                       : netlink_set_arp(&net->machine.netlink, arp->ifindex,
-                                         hushed ? arp->ignore : ARP_IGNORE_HOST,
-                                         MAX(arp->announce, (uint32_t)ARP_ANNOUNCE_BEST), err);
+    return rc != RC_OK
+               ? rc
+               : netlink_set_arp(&net->machine.netlink, arp->ifindex, choose_arp_ignore(net, arp),
+                                 MAX(arp->announce, (uint32_t)ARP_ANNOUNCE_BEST), err);
 }
 
 void vip_net_hush_again(struct vip_net *net)
@@ -95,7 +118,11 @@ void vip_net_repair_hush(struct vip_net *net, uint64_t now_ms)
     for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
         has_links |= net->arps[i].ifindex != 0;
     }
-    struct hush_check check = {.net = net, .ignore_of_all = has_links ? arp_ignore_of_all() : 0};
+    struct hush_check check = {.net = net};
+    if (has_links) {
+        (void)read_arp_ignore_of_all(
+            &check.ignore_of_all); /* if hidden, the link must do it alone */
+    }
     if (has_links && netlink_each_link(&net->machine.netlink, check_hush, &check, NULL) == RC_OK &&
         check.is_changed) {
         vip_net_hush_again(net);

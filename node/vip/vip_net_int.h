@@ -20,6 +20,9 @@ enum {
     VIP_STALL_HOLD = 50,  /* then nothing is announced for so long */
 };
 
+/* Values of arp_ignore and arp_announce; see networking/ip-sysctl of Linux. */
+enum { ARP_IGNORE_OTHER_LINKS = 1, ARP_IGNORE_HOST = 3, ARP_ANNOUNCE_BEST = 2 };
+
 struct vip_held {
     struct addr address;
     int ifindex; /* the link it is announced on, also while it is quiet */

@@ -1,6 +1,7 @@
 /*
  * skein-waf: starts the loader, listens once the rules are loaded, and handles signals.
  */
+#include "node/base/kernel_file.h"
 #include "node/base/log_output.h"
 #include "node/net/listener.h"
 #include "node/net/loop.h"
@@ -95,6 +96,7 @@ static int serve(const struct waf_options *options)
     (void)signal(SIGPIPE, SIG_IGN);
     log_setup(LOG_LEVEL_INFO, options->log_json, "skein-waf");
     log_output_start();
+    kernel_file_log_if_hidden(KERNEL_FILE_OOM_SCORE);
     uv_loop_t loop;
     loop_init(&loop);
     program.pool = (struct waf_pool){.loop = &loop, .options = options, .on_event = on_event};

@@ -5,6 +5,7 @@
 #include "node/waf/server.h"
 
 #include "node/base/check.h"
+#include "node/base/kernel_file.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
@@ -371,7 +372,7 @@ static int spawn_loader(struct waf_loader *loader, int fd)
         [WAF_LOADER_FD] = {.flags = UV_INHERIT_FD, .data.fd = fd},
     };
     uv_process_options_t process = {.exit_cb = on_loader_exit,
-                                    .file = "/proc/self/exe",
+                                    .file = kernel_file_path(KERNEL_FILE_PROGRAM),
                                     .args = unconst(args),
                                     .stdio_count = ARRAY_LEN(files),
                                     .stdio = files};

@@ -3,6 +3,7 @@
  */
 #include "node/waf/server.h"
 
+#include "node/base/kernel_file.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/waf/request.h"
@@ -106,7 +107,7 @@ static void limit_memory(void)
     setrlimit(RLIMIT_DATA, &limit);
 #endif
     /* When memory runs out, the kernel ends a worker and not the server. */
-    int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+    int fd = open(kernel_file_path(KERNEL_FILE_OOM_SCORE), O_WRONLY | O_CLOEXEC);
     if (fd >= 0) {
         UNUSED ssize_t written = write(fd, "1000", 4);
         close(fd);

@@ -5,6 +5,7 @@
 
 #include "node/base/defs.h"
 #include "node/base/file_read.h"
+#include "node/base/kernel_file.h"
 #include "node/base/mem.h"
 
 #include <limits.h>
@@ -94,7 +95,8 @@ static size_t allowed_cpus(void)
 
 static size_t own_quota(void)
 {
-    return cpu_count_quota("/proc/self/cgroup", "/sys/fs/cgroup");
+    return cpu_count_quota(kernel_file_path(KERNEL_FILE_OWN_CGROUP),
+                           kernel_file_path(KERNEL_FILE_CGROUPS));
 }
 
 size_t cpu_count(void)

@@ -6,7 +6,7 @@
  */
 #include "node/proxy/cache/cache_body.h"
 
-#include "node/base/file_read.h"
+#include "node/base/kernel_file.h"
 #include "node/proxy/cache/cache_int.h"
 #include "node/proxy/cache/cache_rules.h"
 #include "node/proxy/cache/cache_store.h"
@@ -28,13 +28,14 @@ enum {
 
 void cache_open_file(struct cache *cache)
 {
-    char modes[96] = "";
+    char modes[96];
     struct rlimit limit;
     /* A hole in a part of a huge page is filled with zeros, even while a socket sends it. */
-    (void)file_read_start("/sys/kernel/mm/transparent_hugepage/shmem_enabled", 0, modes,
-                          sizeof(modes) - 1);
-    bool has_small_pages = modes[0] == '\0' || strstr(modes, "[never]") != NULL ||
-                           strstr(modes, "[deny]") != NULL || strstr(modes, "[advise]") != NULL;
+    enum kernel_file_state state =
+        kernel_file_read(KERNEL_FILE_HUGE_SHARED_PAGES, modes, sizeof(modes));
+    bool has_small_pages = state == KERNEL_FILE_IS_UNSUPPORTED ||
+                           strstr(modes, "[never]") != NULL || strstr(modes, "[deny]") != NULL ||
+                           strstr(modes, "[advise]") != NULL;
     cache->page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);
     if (!has_small_pages || getrlimit(RLIMIT_FSIZE, &limit) != 0 ||
         limit.rlim_cur != RLIM_INFINITY) {

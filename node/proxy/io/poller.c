@@ -5,6 +5,7 @@
 
 #include "node/base/check.h"
 #include "node/base/crash_subject.h"
+#include "node/base/kernel_file.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/base/prefetch.h"
 
@@ -220,7 +221,7 @@ static bool reset_connection(int fd, uint64_t inode)
 size_t poller_reset_connections_mt(const struct poller *poll)
 {
     char line[256];
-    (void)snprintf(line, sizeof(line), "/proc/self/fdinfo/%d", poll->fd);
+    (void)snprintf(line, sizeof(line), "%s/%d", kernel_file_path(KERNEL_FILE_POLLED), poll->fd);
     FILE *file = fopen(line, "re");
     if (file == NULL) {
         return 0;

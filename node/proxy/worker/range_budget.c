@@ -3,9 +3,10 @@
  */
 #include "node/proxy/worker/range_budget.h"
 
-#include "node/base/file_read.h"
 #include "node/base/hash.h"
+#include "node/base/kernel_file.h"
 #include "node/base/mem.h"
+#include "node/proxy/io/port_sample.h"
 
 #include <stdlib.h>
 
@@ -31,18 +32,48 @@ static void recount(struct range_ports *ports, struct port_span ephemeral)
     }
 }
 
-void range_budget_refresh(struct range_budget *budget)
+static bool read_ephemeral(struct port_span *ret_span)
 {
-    char text[32] = "";
-    (void)file_read_start("/proc/sys/net/ipv4/ip_local_port_range", 0, text, sizeof(text) - 1);
+    char text[32];
     char *end = NULL;
+    if (kernel_file_read(KERNEL_FILE_PORT_RANGE, text, sizeof(text)) != KERNEL_FILE_IS_VISIBLE) {
+        return false;
+    }
     unsigned long low = strtoul(text, &end, 10);
     unsigned long high = strtoul(end, NULL, 10);
-    if (low != 0 && low <= high && high <= UINT16_MAX &&
-        (low != budget->ephemeral.first || high != budget->ephemeral.last)) {
-        budget->ephemeral = (struct port_span){(uint16_t)low, (uint16_t)high};
-        recount(&budget->tcp, budget->ephemeral);
-        recount(&budget->udp, budget->ephemeral);
+    *ret_span = (struct port_span){(uint16_t)low, (uint16_t)high};
+    return low != 0 && low <= high && high <= UINT16_MAX;
+}
+
+/* The estimate lies within the real span, so the half of it that stays free is really usable. */
+static bool estimate_ephemeral(const struct range_budget *budget, struct port_span *ret_span)
+{
+    struct port_span span;
+    if (!port_sample_ephemeral(&span)) {
+        return false;
+    }
+    *ret_span = span;
+    /* The kernel no longer offers the ports that ranges have taken since the last estimate. */
+    struct port_span before = budget->ephemeral;
+    if (budget->is_known && budget->tcp.ephemeral + budget->udp.ephemeral > 0 &&
+        span.first <= before.last && before.first <= span.last) {
+        *ret_span = (struct port_span){MIN(span.first, before.first), MAX(span.last, before.last)};
+    }
+    return true;
+}
+
+void range_budget_refresh(struct range_budget *budget)
+{
+    struct port_span span;
+    budget->is_estimated = !read_ephemeral(&span);
+    if (budget->is_estimated && !estimate_ephemeral(budget, &span)) {
+        return;
+    }
+    budget->is_known = true;
+    if (span.first != budget->ephemeral.first || span.last != budget->ephemeral.last) {
+        budget->ephemeral = span;
+        recount(&budget->tcp, span);
+        recount(&budget->udp, span);
     }
 }
 
@@ -67,12 +98,21 @@ int range_budget_take(struct range_budget *budget, const struct inherited *inher
                        "LimitNOFILE or ulimit -n",
                        budget->sockets_max);
     }
-    if (is_new && is_ephemeral && ports->ephemeral >= port_span_size(budget->ephemeral) / 2) {
+    if (is_new && !budget->is_known) {
         return err_set(err, RC_BUSY,
-                       "port ranges may take only half of net.ipv4.ip_local_port_range (%u-%u), "
+                       "net.ipv4.ip_local_port_range is hidden from this node, and the kernel "
+                       "has no free port from which to estimate it");
+    }
+    size_t unseen = budget->is_estimated ? MIN(ports->unseen, budget->sockets) : 0;
+    if (is_new && is_ephemeral &&
+        ports->ephemeral + unseen >= (port_span_size(budget->ephemeral) + unseen) / 2) {
+        return err_set(err, RC_BUSY,
+                       "port ranges may take only half of net.ipv4.ip_local_port_range (%s%u-%u), "
                        "which outgoing connections need",
+                       budget->is_estimated ? "hidden, and estimated as " : "",
                        budget->ephemeral.first, budget->ephemeral.last);
     }
+    ports->unseen += !is_new && !is_ephemeral && ports->sockets[port] == 0;
     budget->sockets++;
     ports->sockets[port]++;
     ports->ephemeral += is_ephemeral;

@@ -11,12 +11,15 @@
 struct range_ports {
     uint16_t *sockets;  /* by port; NULL until the first one */
     unsigned ephemeral; /* ephemeral ports that have a socket */
+    unsigned unseen; /* other inherited ports; an estimate cannot tell whether they are ephemeral */
 };
 
 struct range_budget {
     size_t sockets;
     size_t sockets_max;
     struct port_span ephemeral;
+    bool is_known; /* `ephemeral` was read or estimated */
+    bool is_estimated;
     struct range_ports tcp, udp;
 };
 
@@ -24,7 +27,7 @@ struct range_budget {
 void range_budget_init(struct range_budget *budget, uint64_t files);
 void range_budget_deinit(struct range_budget *budget);
 
-/* Reads net.ipv4.ip_local_port_range again. */
+/* Reads net.ipv4.ip_local_port_range again, or estimates it if it is hidden. */
 void range_budget_refresh(struct range_budget *budget);
 
 /* Counts one socket, or returns RC_BUSY. An inherited address is never refused. */
