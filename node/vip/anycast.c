@@ -104,23 +104,11 @@ static int remove_address(struct vip_net *net, struct anycast_address *one, stru
     return rc;
 }
 
-static bool remove_stale(struct netlink *netlink, const struct addr *address, int loopback)
-{
-    if (netlink_remove_local_route(netlink, address, loopback, NULL) != RC_OK) {
-        return false;
-    }
-    (void)netlink_remove_address(netlink, address, loopback, NULL); /* it may be withdrawn */
-    return true;
-}
-
-/* A routing daemon would also announce a stale address, or one that a failover left on `lo`. */
+/* A routing daemon would also announce an address that a failover left on `lo`. */
 static void clear_leftovers(struct vip_net *net, struct anycast_address *one, uint64_t now_ms)
 {
     const struct vip_held *held = vip_net_find(net, &one->request.address);
     one->is_new = false;
-    if (!one->has_route) {
-        (void)remove_stale(&net->machine.netlink, &one->request.address, net->anycast.loopback);
-    }
     if (held != NULL && !one->request.is_failover) {
         (void)add_route(net, one, NULL); /* without it, open connections are reset */
         one->linger_until_ms = now_ms + ANYCAST_LINGER_MS;
@@ -319,18 +307,6 @@ void anycast_end_linger(struct vip_net *net, const struct addr *address)
     if (one != NULL && one->has_route && !one->holds) {
         remove_route(net, one);
     }
-}
-
-bool anycast_remove_stale(const struct addr *address)
-{
-    enum { LOOPBACK_INDEX = 1 }; /* in every network namespace of Linux */
-    struct netlink netlink;
-    if (netlink_open(&netlink, NULL) != RC_OK) {
-        return false;
-    }
-    bool removed = remove_stale(&netlink, address, LOOPBACK_INDEX);
-    netlink_close(&netlink);
-    return removed;
 }
 
 /* ---- the guard, the end and upgrades ---- */

@@ -39,9 +39,6 @@ void anycast_set(struct vip_net *net, const struct anycast_request *requests, si
 /* Returns the state of the listed addresses. Release it with mem_free. */
 struct anycast_view *anycast_views(const struct vip_net *net, size_t *ret_count);
 
-/* Removes what a killed process left of this address. Returns whether there was any. Any thread. */
-bool anycast_remove_stale(const struct addr *address);
-
 /* What one process passes to the next in an in-place upgrade. */
 struct anycast_legacy {
     bool is_supported; /* false: the next process cannot adopt them, so they are removed */

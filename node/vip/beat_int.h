@@ -95,7 +95,6 @@ struct beat_thread {
     size_t place_count;
     struct beat_place *old_places; /* while a new world is being taken */
     size_t old_place_count;
-    bool cleaned; /* addresses of an earlier life were looked for */
     uint64_t counter;
     uint64_t now_ms; /* of this turn */
     uint64_t reported_ms;
@@ -190,8 +189,6 @@ void beat_links_reach(void *ctx, uint64_t key, uint64_t check);
 
 /* Applies changed detection times of held addresses to the guard. */
 void beat_links_update_fences(struct beat_thread *thread);
-/* Addresses of ours that an earlier life of this node left on its links. */
-void beat_links_clean(struct beat_thread *thread);
 /* Delivers the answers that were known at once, and asks peers about failing gateways. */
 void beat_links_turn(struct beat_thread *thread);
 void beat_links_gateway_message(struct beat_thread *thread, uint64_t from,

@@ -343,25 +343,6 @@ uint64_t beat_links_due(const struct beat_thread *thread)
     return thread->answer_count > 0 ? 0 : due;
 }
 
-/* ---- leftovers ---- */
-
-static void clean_one(void *arg, const struct addr *address, int ifindex, bool ours)
-{
-    struct beat_thread *thread = arg;
-    (void)ifindex;
-    if (ours && key_of(thread, address) != 0 && !vip_net_holds(thread->net, address)) {
-        (void)vip_net_drop(thread->net, address, NULL); /* best effort */
-    }
-}
-
-void beat_links_clean(struct beat_thread *thread)
-{
-    if (thread->net != NULL && !thread->cleaned && thread->place_count > 0) {
-        /* What stays answers probes, and is told so. */
-        thread->cleaned = vip_net_each(clean_one, thread, NULL) == RC_OK;
-    }
-}
-
 /* ---- the last will ---- */
 
 static void will_page(struct beat_thread *thread, const struct beat_route *route,

@@ -330,9 +330,6 @@ static void take_world(struct beat_thread *thread, struct beat_world *world)
     thread->old_place_count = thread->place_count;
     thread->places = places;
     thread->place_count = count;
-    if (thread->config.legacy == NULL) {
-        beat_links_clean(thread);
-    }
     if (thread->net != NULL) { /* first, so that a change of mode leaves no gap */
         if (thread->config.legacy != NULL) {
             anycast_adopt(thread->net, &thread->config.legacy->anycast, thread->now_ms);
@@ -417,6 +414,7 @@ static void fill_report(struct beat_thread *thread, struct beat_report *report)
     report->counters = *claim_counters(thread->core);
     if (thread->net != NULL) {
         vip_net_stats(thread->net, &report->net);
+        vip_net_footprint(thread->net, &report->footprint);
         mem_free(report->anycast);
         report->anycast = anycast_views(thread->net, &report->anycast_count);
     }

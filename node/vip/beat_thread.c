@@ -235,6 +235,7 @@ void beat_report_free(struct beat_report *report)
         mem_free(report->views);
         mem_free(report->anycast);
         mem_free(report->events);
+        footprint_deinit(&report->footprint);
         mem_free(report);
     }
 }

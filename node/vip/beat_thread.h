@@ -14,6 +14,7 @@
 #include "node/vip/beat_seal.h"
 #include "node/vip/claim.h"
 #include "node/vip/gateway_watch.h"
+#include "node/vip/leftover.h"
 #include "node/vip/share.h"
 #include "node/vip/vip_net.h"
 
@@ -154,6 +155,7 @@ struct beat_report {
     struct err_info problem; /* why it cannot act, or what the kernel said last; "" when unset */
     struct claim_counters counters;
     struct vip_net_stats net;
+    struct footprint footprint;
     struct gateway_watches gateways;
     uint64_t datagrams_refused; /* not authentic, repeated, or of unknown starts */
     uint64_t send_errors;

@@ -353,6 +353,31 @@ int netlink_remove_local_route(struct netlink *netlink, const struct addr *addre
     return change_local_route(netlink, RTM_DELROUTE, 0, address, ifindex, err);
 }
 
+struct route_walk {
+    netlink_route_visit visit;
+    void *arg;
+};
+
+static void visit_local_route(void *arg, const struct nlmsghdr *message)
+{
+    const struct route_walk *walk = arg;
+    struct addr address;
+    if (message->nlmsg_type == RTM_NEWROUTE && netlink_parse_local_route(message, &address)) {
+        walk->visit(walk->arg, &address);
+    }
+}
+
+int netlink_each_local_route(struct netlink *netlink, netlink_route_visit visit, void *arg,
+                             struct err_info *err)
+{
+    struct route_walk walk = {visit, arg};
+    const struct rtmsg header = {
+        .rtm_family = AF_UNSPEC, .rtm_table = RT_TABLE_LOCAL, .rtm_protocol = NETLINK_PROTO};
+    union netlink_request out;
+    netlink_begin(&out, RTM_GETROUTE, NLM_F_REQUEST | NLM_F_DUMP, &header, sizeof(header));
+    return dump(netlink, &out, visit_local_route, &walk, err);
+}
+
 struct best_gateway {
     int ifindex;
     bool found;

@@ -71,6 +71,11 @@ MUST_CHECK int netlink_add_local_route(struct netlink *netlink, const struct add
 int netlink_remove_local_route(struct netlink *netlink, const struct addr *address, int ifindex,
                                struct err_info *err);
 
+typedef void (*netlink_route_visit)(void *arg, const struct addr *address);
+/* The addresses of all such routes. */
+MUST_CHECK int netlink_each_local_route(struct netlink *netlink, netlink_route_visit visit,
+                                        void *arg, struct err_info *err);
+
 /* ---- links ---- */
 
 struct netlink_link {

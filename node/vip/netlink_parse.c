@@ -195,6 +195,23 @@ bool netlink_parse_default_route(const struct nlmsghdr *message, int ifindex,
     return true;
 }
 
+bool netlink_parse_local_route(const struct nlmsghdr *message, struct addr *ret_address)
+{
+    const struct rtmsg *route = netlink_payload(message, sizeof(*route));
+    if (route == NULL || (route->rtm_family != AF_INET && route->rtm_family != AF_INET6) ||
+        route->rtm_type != RTN_LOCAL || route->rtm_protocol != NETLINK_PROTO) {
+        return false;
+    }
+    EACH_ATTR(attr, mnl_nlmsg_get_payload_offset(message, sizeof(*route)),
+              mnl_nlmsg_get_payload_tail(message))
+    {
+        if (mnl_attr_get_type(attr) == RTA_DST) {
+            return take_addr(route->rtm_family, attr, ret_address);
+        }
+    }
+    return false;
+}
+
 static void visit_gateway(int family, const struct nlattr *attr, netlink_gateway_visit visit,
                           void *arg)
 {

@@ -36,6 +36,9 @@ struct netlink_route {
 bool netlink_parse_default_route(const struct nlmsghdr *message, int ifindex,
                                  struct netlink_route *ret_route);
 
+/* RTM_NEWROUTE of a route that netlink_add_local_route made. */
+bool netlink_parse_local_route(const struct nlmsghdr *message, struct addr *ret_address);
+
 /* Visits the gateway of each next hop of an RTM_NEWROUTE message. */
 void netlink_parse_gateways(const struct nlmsghdr *message, netlink_gateway_visit visit, void *arg);
 

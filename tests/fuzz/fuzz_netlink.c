@@ -36,6 +36,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             check_gateway(NULL, &route.gateway);
         }
         netlink_parse_gateways(message, check_gateway, NULL);
+        if (netlink_parse_local_route(message, &route.gateway)) {
+            check_gateway(NULL, &route.gateway);
+        }
     }
     mem_free(message);
     return 0;

@@ -12,6 +12,7 @@
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/facts.h"
+#include "node/control/failover/leftovers.h"
 #include "node/control/failover/recovery.h"
 #include "node/control/failover/vips_int.h"
 #include "node/control/module/module.h"
@@ -41,6 +42,7 @@ static void on_wake(uv_async_t *handle)
     struct vips *vips = handle->data;
     struct beat_report *report = vips->thread != NULL ? beat_thread_take_mt(vips->thread) : NULL;
     if (report != NULL) {
+        leftovers_record(vips->leftovers, &report->footprint);
         vips_take_report(vips, report);
     }
 }
@@ -84,6 +86,7 @@ static int vips_new(struct control *control, struct err_info *err UNUSED)
     vips->fd = -1;
     vips->self = gossip_member_at(control->core, 0)->id;
     vips->objects_changed = true;
+    vips->leftovers = leftovers_new(control);
     (void)uv_async_init(&control->loop, &vips->wake, on_wake); /* fails without descriptors only */
     vips->wake.data = vips;
     uv_unref((uv_handle_t *)&vips->wake);
@@ -136,6 +139,7 @@ static void vips_free(void *self)
     beat_keys_free(vips->keys);
     mem_free(vips->risk);
     recovery_free(vips->recovery);
+    leftovers_free(vips->leftovers);
     mem_free(vips);
 }
 
@@ -283,10 +287,6 @@ static void build_set(struct vips *vips)
     vips_exclude_reserved(vips);
     vips_unpublish(vips);
     vips_commands_follow(vips);
-    /* In an upgrade, the heartbeat socket has arrived. An isolated node may share its machine. */
-    if (!vips->attached && vips->fd < 0 && !vips->control->settings->isolated) {
-        vips_remove_stale(vips);
-    }
     mem_free(labels);
     labels_free(settings, settings_count);
     vips->objects_changed = false;
@@ -443,13 +443,19 @@ void vips_turn(struct vips *vips, bool serving)
     if (vips->thread == NULL && vips->set.count == 0 && vips->fd < 0 &&
         objects_count(vips->control->objects, kind_by_name("VirtualAddress")) == 0) {
         vips->objects_changed = false; /* it was another kind */
+        leftovers_remove(vips->leftovers, &vips->set, vips->legacy);
         return;
     }
-    if (vips->thread == NULL && vips->attached) {
+    bool starts = vips->thread == NULL && vips->attached;
+    if (starts) {
         start_thread(vips); /* a witness, at least */
     }
-    if (is_set_due(vips, now_ms)) {
+    bool is_due = is_set_due(vips, now_ms);
+    if (is_due) {
         build_set(vips);
+    }
+    if (starts || is_due) {
+        leftovers_remove(vips->leftovers, &vips->set, vips->legacy);
     }
     if (vips->thread != NULL) {
         post_world(vips, serving, now_ms);

@@ -104,15 +104,3 @@ bool vips_awaits_routers(const struct vips *vips)
     return vips != NULL && vips->withdrawn_ms != 0 &&
            time_mono_ms() < vips->withdrawn_ms + CONVERGENCE_MS;
 }
-
-void vips_remove_stale(const struct vips *vips)
-{
-    char ip[ADDR_TEXT_MAX];
-    for (size_t i = 0; i < vips->set.count; i++) {
-        const struct vip_entry *entry = &vips->set.entries[i];
-        if (anycast_remove_stale(&entry->addr)) {
-            log_warn("stale anycast address removed", "name=%s address=%s", entry->id,
-                     addr_format_ip(&entry->addr, ip));
-        }
-    }
-}

@@ -171,6 +171,7 @@ struct vips {
     uint16_t port;               /* of our data plane; 0: none */
     int fd; /* the heartbeat socket, which the thread owns while it runs; -1: none */
     struct beat_legacy *legacy; /* from the previous process; NULL: none */
+    struct leftovers *leftovers;
     uint64_t thread_tried_ms;
     char cannot[VIPS_PROBLEM_MAX]; /* why this node can hold nothing; "": it can */
     bool can_known;                /* the thread told whether it can act */
@@ -256,8 +257,6 @@ void vips_take_anycast(struct vips *vips, const struct beat_report *report);
 bool vips_holds_anycast(const struct vips *vips);
 /* True if the node is not ready and keeps the address because no other node has it. */
 bool vips_is_last_holder(const struct vips *vips, const struct vip_entry *entry);
-/* Removes the anycast addresses that a killed process left. Not during an upgrade. */
-void vips_remove_stale(const struct vips *vips);
 
 /* True while this node keeps a former anycast address on `lo` for its first owner. */
 bool vips_is_bridging(const struct vips *vips, const struct vip_entry *entry, uint64_t now_ms);
