@@ -248,8 +248,7 @@ static void add_hidden_files(json_t *warnings)
             (void)json_array_append_new(
                 warnings,
                 json_sprintf(
-                    "%s is hidden from this node, so %s; remove ProcSubset from its systemd "
-                    "unit or the mask from its container, and restart it",
+                    "%s is hidden from this node, so %s; mount /proc for it, and restart it",
                     kernel_file_path(file), kernel_file_effect(file)));
         }
     }

@@ -14,7 +14,7 @@
 enum kernel_file_report {
     KERNEL_REPORT_NONE = 0, /* the file's user reports it, or nothing is lost */
     KERNEL_REPORT_LOG,      /* at the start of the node */
-    KERNEL_REPORT_STATUS,   /* also among the warnings of `skeinctl cluster` */
+    KERNEL_REPORT_STATUS,   /* also a warning of `skeinctl cluster`, which stops the playbook */
 };
 
 /*
@@ -22,7 +22,7 @@ enum kernel_file_report {
  * that has a witness. If the witness is visible and the file is not there, this kernel lacks it.
  */
 #define KERNEL_FILE_TABLE(X)                                                                       \
-    X(PORT_RANGE, "/proc/sys/net/ipv4/ip_local_port_range", NULL, STATUS,                          \
+    X(PORT_RANGE, "/proc/sys/net/ipv4/ip_local_port_range", NULL, LOG,                             \
       "the node estimates the range of outgoing ports")                                            \
     X(ARP_IGNORE, "/proc/sys/net/ipv4/conf/all/arp_ignore", NULL, LOG,                             \
       "virtual addresses on lo may make the node set arp_ignore to 1 instead of 3")                \

@@ -1,7 +1,9 @@
 """A node whose sandbox hides /proc/sys, /sys or all of /proc does no harm, and says what it lacks."""
 
+import contextlib
 import os
 import re
+import signal
 import subprocess
 from pathlib import Path
 
@@ -9,6 +11,7 @@ import pytest
 
 from support.api import apply, backend, route, tcp_route, udp_route
 from support.netns import private_network
+from support.upgrade import Generations
 from support.wait import until
 
 ONLY_PROCESSES = "mount -t proc -o subset=pid proc /proc"  # what ProcSubset=pid does
@@ -47,21 +50,26 @@ def logged_paths(node):
 @pytest.mark.parametrize("mount", [ONLY_PROCESSES, "mount --bind /dev/null /proc/sys/net/ipv4/ip_local_port_range"],
                          ids=["hidden", "masked"])
 def test_port_ranges_leave_outgoing_ports(start, sysctl, make_origin, mount):
-    def message(kind):
-        return str(node.api.call("GET", f"/v1/namespaces/default/{kind}/all", expect=200).json()["status"])
+    def check():
+        for kind in ("tcproutes", "udproutes"):
+            status = str(node.api.get(kind, "all")["status"])
+            assert 150 <= int(re.search(r"(\d+) of 400 ports are not open.*estimated", status)[1]) <= 200
+        assert node.get("web.test").status == 200
 
     node = start(mount)
-    assert "ip_local_port_range is hidden" in warnings(node)
+    assert not warnings(node), "a warning would stop the playbook in an upgrade under an old unit"
     assert "/proc/sys/net/ipv4/ip_local_port_range" in logged_paths(node)
     origin = make_origin("web")
     sysctl("ipv4/ip_local_port_range", "7000 7399")
     apply(node, backend("web", origin.address), route("web", "web.test", "web"),
           backend("udp", "127.200.0.1:53", protocol="Udp"),
           tcp_route("all", 7000, "web", endPort=7399), udp_route("all", 7000, "udp", endPort=7399))
-    for kind in ("tcproutes", "udproutes"):
-        closed = int(re.search(r"(\d+) of 400 ports are not open.*estimated", message(kind))[1])
-        assert 150 <= closed <= 200
-    assert node.get("web.test").status == 200
+    check()
+    with contextlib.closing(Generations(node.data)) as processes:
+        processes.upgrade()  # the kernel no longer offers the inherited ports to an estimate
+        assert processes[0].exits()
+        check()
+        processes[-1].send_signal(signal.SIGKILL)
 
 
 @pytest.mark.parametrize("service_on_lo, expected", [(False, "1"), (True, "3")])
@@ -97,6 +105,18 @@ def test_without_its_process_files_a_node_serves_and_invents_no_metric(start):
     assert metrics["process_cpu_seconds_total"] > 0
     assert not {"process_resident_memory_bytes", "process_open_fds"} & set(metrics)
     assert {"/proc/self/stat", "/proc/self/fd"} <= logged_paths(node)
+
+
+def test_the_cluster_warns_of_a_fault_that_the_node_cannot_make_up_for(start):
+    """The mask ends before the node does, because a sanitizer needs the folder then."""
+    node = start("true")
+    enter, folder = ["nsenter", "--mount", "--target", str(node.process.pid)], f"/proc/{node.process.pid}/task"
+    subprocess.run([*enter, "mount", "-t", "tmpfs", "none", folder], check=True)
+    try:
+        assert "/proc/self/task is hidden" in warnings(node)
+    finally:
+        subprocess.run([*enter, "umount", folder], check=True)
+    assert not warnings(node)
 
 
 def test_an_ordinary_machine_has_no_warning(start):

@@ -58,7 +58,8 @@ def refuses(host):
 def test_upgrade_then_crash(systemd, start):
     start()
     assert abs(systemd.api.metric("process_start_time_seconds") - time.time()) < 120
-    assert "hidden" not in str(systemd.api.call("GET", "/v1/cluster", expect=200).json().get("warnings"))
+    log = (systemd.folder / "log/skeind").read_text()
+    assert "starting" in log and "kernel is hidden" not in log
     with client.Load([80], "web.test", pause=sized(0.05, 0.005)) as load:
         tunnels = []
         for _ in range(2):
