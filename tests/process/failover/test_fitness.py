@@ -145,6 +145,7 @@ def test_the_holder_loses_its_peers_and_endpoints(start):
     ip(f"{lab.prefix}-br", f"link set in-{holder.name} down")
     until(lambda: lab.get(VIP, HOST, timeout=6) == 200, "the address serves again", 30)
     wait_moved(lab, holder)
+    assert holder.ready()
 
 
 @pytest.mark.scale

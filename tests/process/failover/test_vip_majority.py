@@ -100,6 +100,8 @@ def test_replaced_node(make_lab, how):
           "all nodes forget it")
     assert AT_RISK % 0 in first.call("GET", "/metrics")[1] and "forget" not in ctl(first, "vip", "list")
     check_failover(running)
+    survivor = next(node for node in running if node.alive())
+    assert survivor.call("POST", "/v1/apply?ack=majority", route("two", "two.test", "origin"), 20 * SLOW)[0] == 200
 
 
 def separate(nodes, others):

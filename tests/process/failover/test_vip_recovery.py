@@ -7,7 +7,7 @@ import time
 import pytest
 
 from net.fleet import Fleet
-from net.lab import GOSSIP_PORT, ip
+from net.lab import GOSSIP_PORT, VIP, VIP6, ip
 from net.tier import apply
 from support.api import route
 from support.cluster import BIN
@@ -59,8 +59,28 @@ def test_all_machines_are_replaced(fleet, size, ipv6):
     fleet.begin(size)
     fleet.grow(size)
     fleet.settle()
+    start = time.monotonic()
     fleet.destroy(fleet.nodes[:size])
+    until(lambda: len(fleet.nodes[0].members()) < 2 * size, "a member is forgotten", 40, pause=0.2)
+    assert time.monotonic() - start >= SILENCE_S, "the delay is only one second"
     check_full_strength(fleet)
+
+
+@pytest.mark.scale
+def test_no_member_is_forgotten_while_a_stranger_answers_for_the_address(fleet):
+    fleet.begin(2)
+    fleet.grow(2)
+    fleet.settle()
+    first, second = halves(fleet)
+    fleet.destroy(first)
+    ip(f"{fleet.prefix}-cl", f"address add {VIP}/32 dev eth0")
+    until(lambda: all("four still responds" in node.warnings() for node in second), "the status says so", 30, pause=0.2)
+    end = time.monotonic() + SILENCE_S + 2
+    while time.monotonic() < end:
+        assert all(len(node.members()) == 4 for node in second)
+        time.sleep(0.5)
+    ip(f"{fleet.prefix}-cl", f"address del {VIP}/32 dev eth0")
+    fleet.settle()
 
 
 @pytest.mark.long
@@ -203,9 +223,12 @@ def test_the_half_that_lost_its_gateway_releases_first(fleet, split):
     fleet.grow(2)
     fleet.settle()
     first, second = halves(fleet)
+    apply(first[0], {"kind": "VirtualAddress", "metadata": {"name": "six"},
+                     "spec": {"address": f"{VIP6}/64", "quorum": "None"}})
+    first[0].ctl("vip", "move", "six", first[0].name)
     split(fleet, second, first)
     until(lambda: any(node.holds() for node in second), "the half with the gateway recovers", 40, pause=0.2)
-    assert not any(node.holds() for node in first)
+    assert not any(node.holds() for node in first) and first[0].holds(VIP6)
     apply(first[0], route("kept", "kept.test", "origin"), ack="1")
     for node in first:
         node.bridged(True)

@@ -98,6 +98,7 @@ struct rig {
     uint64_t delay_ms;
     uint64_t jitter_ms;
     enum claim_quorum quorum;
+    bool is_routed;
     enum claim_cost cost;
     uint64_t preferred[RIG_VIPS_MAX]; /* a node's id; 0: none */
     uint64_t detection_ms[RIG_VIPS_MAX];
@@ -472,6 +473,7 @@ static void rig_world(struct rig *rig, struct rig_node *node)
         vips[vip] = (struct claim_vip){.key = rig_key(vip),
                                        .link = 2,
                                        .quorum = rig->quorum,
+                                       .is_routed = rig->is_routed,
                                        .candidates = candidates[vip],
                                        .candidate_count = candidate_count,
                                        .told = told[vip]};

@@ -178,6 +178,35 @@ static void talk_cut(void **state)
     }
 }
 
+/* One standby hears nothing from the holder, and its probes get no answer. */
+static void a_member_that_confirms_the_holder_keeps_the_address_there(void **state UNUSED)
+{
+    for (size_t hub = 1; hub <= 2; hub++) {
+        settle(hub, 3, 1);
+        size_t owner = rig_owner(&rig, 0, 0);
+        rig.hub = rig.nodes[(owner + hub) % 3].id;
+        rig.nodes[owner].kernel[0] = false;
+        rig_run(&rig, 20000);
+        assert_true(rig.events[CLAIM_EVENT_MISSED] > 0);
+        assert_int_equal(rig.moves, 0);
+        rig_deinit(&rig);
+    }
+}
+
+static void the_holder_of_a_routed_address_yields_to_no_announcement(void **state UNUSED)
+{
+    for (int is_routed = 0; is_routed <= 1; is_routed++) {
+        settle(1, 3, 1);
+        struct claim_core *holder = rig.nodes[rig_owner(&rig, 0, 0)].core;
+        rig.is_routed = is_routed;
+        rig.talk_cut = true;
+        rig_run(&rig, 10000);
+        claim_foreign(holder, rig_key(0), rig.now);
+        assert_int_equal(claim_held(holder), is_routed);
+        rig_deinit(&rig);
+    }
+}
+
 static void partition_round(uint64_t seed, bool gateway)
 {
     settle(seed, 3, 1);
@@ -408,6 +437,19 @@ static void balanced(void **state)
     rig_deinit(&rig);
 }
 
+static void a_holder_gives_up_one_address_in_ten_seconds(void **state UNUSED)
+{
+    settle(1, 2, 12);
+    rig_kill(&rig.nodes[1]);
+    rig_run(&rig, 10000);
+    rig_boot(&rig.nodes[1]);
+    rig_run(&rig, 5 * 60000);
+    assert_int_equal(claim_held(rig.nodes[1].core), 0);
+    rig_run(&rig, 35000);
+    assert_in_range(claim_held(rig.nodes[1].core), 2, 4);
+    rig_deinit(&rig);
+}
+
 enum { REBALANCED_MS = CLAIM_STABLE_MS + 60000 };
 
 static void reboot(size_t node)
@@ -456,6 +498,20 @@ static void a_single_address_does_not_move_back(void **state UNUSED)
     rig.preferred[0] = 1;
     reboot(0);
     assert_int_equal(rig_owner(&rig, 0, 0), 1);
+    rig_deinit(&rig);
+}
+
+static void two_nodes_exchange_their_only_addresses(void **state UNUSED)
+{
+    settle(1, 2, 2);
+    reboot(0);
+    size_t first = rig_owner(&rig, 0, 0);
+    assert_int_equal(rig_owner(&rig, 1, 0), 1 - first);
+    rig.preferred[0] = rig.nodes[1 - first].id;
+    rig.preferred[1] = rig.nodes[first].id;
+    rig_run(&rig, REBALANCED_MS);
+    assert_int_equal(rig_owner(&rig, 0, 0), 1 - first);
+    assert_int_equal(rig_owner(&rig, 1, 0), first);
     rig_deinit(&rig);
 }
 
@@ -823,6 +879,8 @@ int main(void)
         cmocka_unit_test(killed),
         cmocka_unit_test(killed_without_guard),
         cmocka_unit_test(talk_cut),
+        cmocka_unit_test(a_member_that_confirms_the_holder_keeps_the_address_there),
+        cmocka_unit_test(the_holder_of_a_routed_address_yields_to_no_announcement),
         cmocka_unit_test(partition_heals),
         cmocka_unit_test(lone_standby),
         cmocka_unit_test(half_is_no_majority),
@@ -834,8 +892,10 @@ int main(void)
         cmocka_unit_test(drained_alone),
         cmocka_unit_test(ordered),
         cmocka_unit_test(balanced),
+        cmocka_unit_test(a_holder_gives_up_one_address_in_ten_seconds),
         cmocka_unit_test(a_rebooted_node_gets_its_share),
         cmocka_unit_test(a_single_address_does_not_move_back),
+        cmocka_unit_test(two_nodes_exchange_their_only_addresses),
         cmocka_unit_test(addresses_stay_on_their_preferred_node),
         cmocka_unit_test(rebalancing_respects_an_operator),
         cmocka_unit_test(rebalancing_resets_no_connections),

@@ -306,6 +306,10 @@ static void shares_follow_the_weights(void **state UNUSED)
         bucket_set_merge(&both, &before.rows[i].owns);
         assert_memory_equal(&both, &before.rows[i].owns, sizeof(both));
     }
+    begin(1, 2);
+    assert_int_equal((100 * buckets_of(1) + STEER_BUCKETS / 2) / STEER_BUCKETS, 48);
+    begin(1, 8);
+    assert_int_equal((100 * buckets_of(1) + STEER_BUCKETS / 2) / STEER_BUCKETS, 4);
     begin(1, 11);
     assert_int_equal(buckets_of(1), 0);
 }

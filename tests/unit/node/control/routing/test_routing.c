@@ -657,6 +657,27 @@ static void test_no_gap_for_names(void **state)
     observe_end(&observed);
 }
 
+static void test_a_new_access_rule_does_not_wait_for_names(void **state)
+{
+    struct world *world = *state;
+    struct observed observed = {0};
+    set_names("10.0.0.1:0", NULL);
+    observe(&observed, world);
+    routing_attach(world->routing, fake_proxy());
+    put_backend(world, "blue");
+    put_endpoint(world, "blue", "127.0.0.1:1");
+    put_route(world, "r", "shop.test", "/", "blue");
+    routing_flush(world->routing);
+    put_backend(world, "green");
+    put_endpoint(world, "green", "one.test:80");
+    put_route(world, "r", "shop.test", "/", "green");
+    put_guarded_route(world, "admin", "shop.test", "/admin");
+    routing_flush(world->routing);
+    assert_true(routing_is_resolving(world->routing));
+    assert_int_equal(fake.hosts[0].count, 2);
+    observe_end(&observed);
+}
+
 static void test_checks_follow_use(void **state)
 {
     struct world *world = *state;
@@ -735,6 +756,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_attach_late, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_names_are_expanded, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_no_gap_for_names, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_new_access_rule_does_not_wait_for_names, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_checks_follow_use, set_up, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
