@@ -15,7 +15,7 @@ from support.wait import until
 
 
 def pytest_sessionstart(session):
-    if not os.access(SKEIND, os.X_OK):
+    if not session.config.option.collectonly and not os.access(SKEIND, os.X_OK):
         pytest.exit(f"no {SKEIND}: build first, or set SKEIN_BIN", returncode=3)
 
 

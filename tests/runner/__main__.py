@@ -1,6 +1,6 @@
 """Installs what the tests need, builds, and runs the tests. It needs root, and uses sudo to become root.
 
-Without an option, it tests every feature at a small size, on the build of deploy/run.sh.
+Without an option, it runs the unit tests and selected process tests of every feature, on the build of deploy/run.sh.
 """
 
 import argparse
@@ -17,8 +17,8 @@ from support.files import TOP
 
 HELP = {
     "quick": "the same as no option",
-    "merge": "what every change must pass: the small tests under ASan and UBSan, the instruction and memory gates, "
-             "failover, an upgrade from the latest release, and lint of changed files",
+    "merge": "what every change must pass: all unit and process tests at a small size under ASan and UBSan, "
+             "the instruction and memory gates, failover, an upgrade from the latest release, and lint of changed files",
     "ci": "adds the full sizes, TSan, all Kubernetes and browser tests, and lint of all files",
     "long": "adds slow tests, the latest release's own tests, four CPU hours of fuzzing, valgrind, bare Debian "
             "systems, a kubelet, clang, arm64, line coverage and 90 minutes of soak tests",
@@ -70,7 +70,8 @@ def report(run, args, status):
     if run.skipped and not shutil.which("micromamba"):
         print("To get micromamba, see https://mamba.readthedocs.io/ and put it into /usr/local/bin.")
     if args.mode == "quick":
-        print("Not run: sanitizers, lint, the gates, Kubernetes, upgrades from releases and full sizes; see --help.")
+        print("Not run: most process tests (tests/runner/quick.ini lists those that ran), sanitizers, lint, the gates,\n"
+              "the Kubernetes controller and chart, upgrades from releases and full sizes. See --merge and --ci in --help.")
     if status != 0:
         again = shlex.join([*(word for word in sys.argv[1:] if not word.endswith("-resume")), "--resume"])
         print(f"tests/run.sh: FAILED. To run what has not passed: tests/run.sh {again}")

@@ -50,13 +50,16 @@ pytest() {
     timeout --foreground -k 30 $limit $python -m pytest -q -rfEs "$@"
 }
 
-# parallel PYTEST ARGUMENT...: tests also wait, so more of them run concurrently than there are processors.
+# side_by_side PYTEST ARGUMENT...: tests also wait, so more of them run concurrently than there are processors.
 # The tests of one file go to one process, so that they share its nodes.
+side_by_side() { pytest -n $((jobs + 4)) --dist loadfile "$@"; }
+
+# parallel PYTEST ARGUMENT...: the same for many files.
 parallel() {
     if [ ! -e build/pycache/filled ]; then # otherwise each process would compile all test files
         pytest --collect-only tests/process >/dev/null && touch build/pycache/filled
     fi
-    pytest -n $((jobs + 4)) --dist loadfile "$@"
+    side_by_side "$@"
 }
 
 # marked PATTERN [FOLDER]: the files that use such a marker, or import the tests of other files.

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from runner.quick import tests as quick_tests
 from support import releases
 
 
@@ -19,6 +20,7 @@ SLOW = {"quick": 4, "release": 3, "asan": 4, "no-http3": 4, "cov": 4, "tsan": 6}
 PROCESS = "process bench fuzz net"
 CTEST = "unit sim fuzz bench"
 CURRENT = "not latest_release and not old_release"
+QUICK_MARKS = f"not alone and not optimized and {CURRENT}"
 OLDER = (releases.THIRD, releases.FOURTH)  # what the tests marked old_release run, also those of the latest release
 
 
@@ -59,8 +61,7 @@ def quick():
         STRUCTURE,
         Section("unit-tests", CTEST, "quick", "unit quick -LE scale"),
         DEMO,
-        processes("processes", "quick", f"not alone and not optimized and {CURRENT}"),
-        processes("processes-one-at-a-time", "quick", f"not optimized and {CURRENT}", "alone"),
+        Section("selected-processes", PROCESS, "quick", f"side_by_side {' '.join(quick_tests())} -m '{QUICK_MARKS}'"),
     ]
 
 

@@ -171,6 +171,13 @@ def others(lab, node):
     return [other for other in lab.nodes if other is not node]
 
 
+def test_the_cloud_routes_to_the_successor_of_a_stopped_holder():
+    with cloud(count=2) as lab:
+        owner = settle(lab, lab.nodes)
+        owner.process.terminate()
+        assert settle(lab, others(lab, owner)) is not owner
+
+
 @pytest.mark.long
 @pytest.mark.timing
 @pytest.mark.alone
