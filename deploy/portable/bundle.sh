@@ -45,7 +45,7 @@ bundle_libraries() {
     mkdir -p "$tree/lib" "$tree/licenses"
     strip "${@:2}"
     # glibc loads libgcc for backtraces. skeind loads libcurl, which skeinctl brings along.
-    cc -O2 -s -D_GNU_SOURCE -fstack-protector-strong -fPIC -shared -Wl,-z,relro,-z,now,--no-as-needed \
+    cc -O2 -s -I. -D_GNU_SOURCE -fstack-protector-strong -fPIC -shared -Wl,-z,relro,-z,now,--no-as-needed \
         -o "$tree/lib/libskein-host.so" node/app/portable_host.c -lcrypto -lgcc_s
     needed=$(env -u LD_LIBRARY_PATH -u LD_PRELOAD ldd "${@:2}" "$tree/lib/libskein-host.so")
     ! grep 'not found' <<<"$needed" >&2 || return 1

@@ -61,7 +61,7 @@ def test_the_named_tests_exist(page):
 
 
 def test_the_checks_notice_a_new_promise_and_a_missing_test():
-    found = statements("# Title\n\n- **Label.** It [moves](a.md). It\n  stays.\n\n| A | B |\n| --- | --- |\n| x | y |\n")
+    found = statements("# T\n\n- **Label.** It [moves](a.md). It\n  stays.\n\n| A | B |\n| --- | --- |\n| x | y |\n")
     assert found == ["It moves.", "It stays.", "| x | y |"]
     assert mismatches(found, ["It moves", "x", "gone"]) == ["matches 0 statements: gone", "has 0 entries: It stays."]
     assert exists("test_claim.c:talk_cut") and not exists("test_claim.c:settle") and not exists("test_vips.py:test_no")
