@@ -612,6 +612,12 @@ static void on_answer(void *arg, struct dns_answer *answer)
     struct resolver_name *name = arg;
     struct resolver_job *job = name->job;
     name->query = NULL;
+    /* While a service restarts, its traffic must not go to a namesake in a later search domain. */
+    if (name->is_extra && answer->error == NULL && name->origin != NULL &&
+        strcmp(name->origin, answer->origin) != 0) {
+        answer->error = "the name has left its search domain";
+        answer->has_origin_failed = true;
+    }
     if (answer->error == NULL || (answer->outcomes[0] != DNS_FAILED && !name->is_extra)) {
         mem_free(name->origin);
         name->origin = answer->error == NULL ? mem_strdup(answer->origin) : NULL;

@@ -24,7 +24,7 @@ def fixture_lab(tmp_path):
         stack.callback(lab.cluster.stop)
         stack.callback(lab.stop_server)
         lab.closing = lambda resource: stack.enter_context(contextlib.closing(resource))
-        lab.start()
+        lab.start(resolv="nameserver 127.0.0.53\nsearch test other")
         yield lab
         assert lab.node.faults() is None
 
@@ -74,6 +74,17 @@ def test_tcp_connections_follow_an_srv_record_to_a_new_port(lab):
     old.close()
     start_container(lab, "127.0.0.3", free_port())
     until(is_relayed, "the new address serves")
+
+
+def test_an_extra_lookup_finds_no_namesake_in_another_search_domain(lab):
+    old = start_container(lab, "127.0.0.2", free_port())
+    namesake = lab.closing(Script(host="127.0.0.3", port=old.port))
+    lab.apply(f"app:{old.port}")
+    until(lambda: is_served(lab), "the first address serves")
+    old.close()
+    lab.serve("--host-record=app.other,127.0.0.3", ttl=HOUR)
+    until(lambda: is_served(lab) or lookups(lab, "failed") >= 2, "extra lookups have ended")
+    assert not namesake.requests
 
 
 def test_a_health_check_prompts_lookups_without_traffic(lab):
