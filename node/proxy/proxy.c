@@ -30,6 +30,7 @@
 #include "node/proxy/worker/wish.h"
 #include "node/tls/crypto.h"
 #include "node/tls/tls_lib.h"
+#include "node/tls/tls_recheck.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -513,6 +514,14 @@ static void tls_settings_release(struct qsbr_node *node)
     tls_settings_free(CONTAINER_OF(node, struct tls_settings, retired));
 }
 
+/* Either policy may be NULL. */
+static bool starts_to_require_certificate(const struct tls_policy *now,
+                                          const struct tls_policy *before)
+{
+    return now != NULL && tls_policy_requires_certificate(now) &&
+           (before == NULL || !tls_policy_requires_certificate(before));
+}
+
 void proxy_set_tls(struct proxy *proxy, const struct proxy_tls *how)
 {
     struct tls_settings *tls =
@@ -535,8 +544,10 @@ void proxy_set_tls(struct proxy *proxy, const struct proxy_tls *how)
     tls_policy_ref(how->policy);
     struct tls_settings *old = atomic_exchange_explicit(&proxy->tls, tls, memory_order_seq_cst);
     if (old != NULL) {
+        proxy->has_new_tls_demand |= starts_to_require_certificate(how->policy, old->how.policy);
         qsbr_defer(&proxy->catalog.qsbr, &old->retired, tls_settings_release);
     }
+    reconnect_after_tls_change(proxy);
     proxy_reclaim(proxy);
 }
 
@@ -592,11 +603,33 @@ void backend_health(struct proxy *proxy, struct backend *backend, const struct a
     proxy_reclaim(proxy);
 }
 
+/* Whether the new settings of a host may leave its open HTTPS connections without any use. */
+static bool makes_tls_demand(const struct proxy *proxy, uint64_t table, const char *name,
+                             const struct proxy_rule *rule, const struct proxy_host_tls *tls)
+{
+    const struct tls_settings *defaults = proxy->tls;
+    const struct tls_policy *standard = defaults != NULL ? defaults->how.policy : NULL;
+    const struct tls_policy *policy = tls != NULL && tls->policy != NULL ? tls->policy : standard;
+    bool relays = rule->forward == NULL && rule->tls.termination == PROXY_PASSTHROUGH;
+    if (!relays && !starts_to_require_certificate(policy, NULL)) {
+        return false;
+    }
+    uint64_t id = table == PROXY_TABLE_HTTPS ? PROXY_TABLE_DEFAULT : table;
+    const struct host *old = hosts_find_tls(&proxy->catalog.hosts, id, name);
+    if (old == NULL || old->tls == NULL || old->tls->passthrough != NULL) {
+        return false;
+    }
+    return relays || starts_to_require_certificate(
+                         policy, old->tls->policy != NULL ? old->tls->policy : standard);
+}
+
 int proxy_host_set(struct proxy *proxy, uint64_t table, const char *host,
                    const struct proxy_rule *rules, size_t count, const struct proxy_host_tls *tls,
                    struct err_info *err)
 {
+    proxy->has_new_tls_demand |= count != 0 && makes_tls_demand(proxy, table, host, rules, tls);
     int rc = hosts_set_in(&proxy->catalog.hosts, table, host, rules, count, tls, err);
+    reconnect_after_tls_change(proxy);
     proxy_reclaim(proxy);
     return rc;
 }

@@ -1,11 +1,13 @@
 /*
- * Asks HTTP clients to reconnect, because their connection has reached its maximum age or another
- * node now serves its host.
+ * Asks HTTP clients to reconnect, because their connection has reached its maximum age, another
+ * node now serves its host, or its host needs another handshake.
  */
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/proxy/api/proxy_host_traffic.h"
 #include "node/proxy/client/client.h"
+#include "node/proxy/client/h2_int.h"
+#include "node/proxy/exchange/tls_changes.h"
 #include "node/proxy/quic/quic.h"
 #include "node/proxy/route/local_copy.h"
 #include "node/proxy/thread.h"
@@ -105,4 +107,46 @@ void proxy_move_clients(struct proxy *proxy, const struct client_move *moves, si
     qsort(mail->moves, count, sizeof(*moves), compare_moves);
     workers_call_mt(proxy, moves_on_mail, mail, size);
     mem_free(mail);
+}
+
+static bool needs_handshake(struct worker *worker, struct client_conn *conn)
+{
+    struct client *client = client_of_conn(conn);
+    struct addr local = {0};
+    if (conn->tls == NULL || conn->tls->counted) {
+        return false;
+    }
+    if (conn->tls->server_name[0] == '\0') {
+        if (client == NULL) {
+            return false; /* HTTP/3 clients repeat the request that is then refused */
+        }
+        client_local(client, &local);
+    }
+    return tls_changes_need_handshake(worker, conn->acceptor->table, conn->tls, &local);
+}
+
+/* The next request would be refused. A pool that sees the end before that loses no request. */
+static void tls_change_on_mail(struct worker *worker, UNUSED const void *arg)
+{
+    worker_online(worker);
+    for (struct client_conn *conn = worker->clients, *next = NULL; conn != NULL; conn = next) {
+        struct client *client = client_of_conn(conn);
+        next = conn->next;
+        if (!needs_handshake(worker, conn)) {
+            continue;
+        }
+        if (client != NULL && client->state == CLIENT_H2) {
+            h2_mux_ops.shut_down(&client->h2->mux, true);
+        } else {
+            conn->ops->drain(conn, true);
+        }
+    }
+}
+
+void reconnect_after_tls_change(struct proxy *proxy)
+{
+    if (proxy->has_new_tls_demand && !proxy->catalog.in_transaction) {
+        proxy->has_new_tls_demand = false;
+        workers_call_mt(proxy, tls_change_on_mail, NULL, 0);
+    }
 }

@@ -57,4 +57,10 @@ void streams_survey(struct worker *worker);
 /* Applies Settings.timeouts.connectionAge. Call it once a second. */
 void reconnect_old_clients(struct worker *worker);
 
+/* ---- Ends the HTTPS connections that a change has made useless. Thread: the control thread. ----
+ */
+
+/* Call it after a commit. It does nothing unless proxy.has_new_tls_demand is set. */
+void reconnect_after_tls_change(struct proxy *proxy);
+
 #endif

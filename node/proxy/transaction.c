@@ -6,6 +6,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/proxy/route/backend.h"
+#include "node/proxy/thread.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <string.h>
@@ -34,11 +35,13 @@ static void commit(struct proxy *proxy, bool is_atomic)
 void proxy_commit(struct proxy *proxy)
 {
     commit(proxy, true);
+    reconnect_after_tls_change(proxy);
 }
 
 void proxy_commit_independent(struct proxy *proxy)
 {
     commit(proxy, false);
+    reconnect_after_tls_change(proxy);
 }
 
 static void revoke_name(struct catalog *catalog, const char *name)

@@ -90,7 +90,7 @@ static void put_serial(char *out, size_t size, X509 *x509)
 bool tls_engine_peer(const struct tls_engine *eng, struct tls_peer *ret_peer)
 {
     const SSL *ssl = tls_engine_ssl(eng);
-    X509 *x509 = SSL_get0_peer_certificate(ssl);
+    X509 *x509 = tls_peer_certificate(ssl);
     memset(ret_peer, 0, sizeof(*ret_peer));
     if (x509 == NULL || SSL_get_verify_result(ssl) != X509_V_OK) {
         return false;
@@ -116,7 +116,7 @@ bool tls_engine_peer(const struct tls_engine *eng, struct tls_peer *ret_peer)
 bool tls_engine_peer_subject(const struct tls_engine *eng, char *out, size_t size)
 {
     const SSL *ssl = tls_engine_ssl(eng);
-    X509 *x509 = SSL_get0_peer_certificate(ssl);
+    X509 *x509 = tls_peer_certificate(ssl);
     out[0] = '\0';
     if (x509 == NULL || SSL_get_verify_result(ssl) != X509_V_OK) {
         return false;
@@ -128,7 +128,7 @@ bool tls_engine_peer_subject(const struct tls_engine *eng, char *out, size_t siz
 char *tls_engine_peer_name(const struct tls_engine *eng, enum tls_peer_name which)
 {
     const SSL *ssl = tls_engine_ssl(eng);
-    const X509 *x509 = SSL_get0_peer_certificate(ssl);
+    const X509 *x509 = tls_peer_certificate(ssl);
     if (x509 == NULL || SSL_get_verify_result(ssl) != X509_V_OK) {
         return NULL;
     }
@@ -138,7 +138,7 @@ char *tls_engine_peer_name(const struct tls_engine *eng, enum tls_peer_name whic
 
 bool tls_engine_peer_der(const struct tls_engine *eng, struct buf *out)
 {
-    X509 *x509 = SSL_get0_peer_certificate(tls_engine_ssl(eng));
+    X509 *x509 = tls_peer_certificate(tls_engine_ssl(eng));
     unsigned char *der = NULL;
     int len = x509 != NULL ? i2d_X509(x509, &der) : 0;
     if (len <= 0) {

@@ -38,6 +38,7 @@ struct tls_session {
     bool acme;             /* server: selects acme-tls/1 */
     bool pauses;           /* server: see tls_accept */
     bool paused;           /* server: the certificate callback has stopped the handshake */
+    bool hides_peer;       /* server: the current policy asks for no certificate */
     uint8_t lacked;        /* client: the tls_allowance bits that the server would have needed */
     uint8_t handshakes;    /* client: completed since the last write */
     uint8_t domain[TLS_DIGEST_BYTES];
@@ -48,6 +49,13 @@ struct tls_engine;
 static inline struct tls_session *tls_session_of_chain(const X509_STORE_CTX *ctx)
 {
     return SSL_get_app_data(X509_STORE_CTX_get_ex_data(ctx, SSL_get_ex_data_X509_STORE_CTX_idx()));
+}
+
+/* The certificate that the other side has presented, as far as it counts, or NULL. */
+static inline X509 *tls_peer_certificate(const SSL *ssl)
+{
+    const struct tls_session *own = SSL_get_app_data(ssl);
+    return own->hides_peer ? NULL : SSL_get0_peer_certificate(ssl);
 }
 
 /* After a handshake with a client: what a resumed session carries still holds. */

@@ -145,25 +145,33 @@ static bool attach_cert(SSL *ssl, const struct tls_item *cert)
     return true;
 }
 
-int tls_lib_accept(struct tls_lib *lib, const struct tls_accept *accept, struct buf *cipher,
-                   struct tls_engine **ret_eng, struct err_info *err)
+SSL_CTX *tls_lib_server(struct tls_lib *lib, const struct tls_policy *policy, bool is_quic)
 {
-    tls_err_clear();
     uint8_t digest[TLS_DIGEST_BYTES];
-    memcpy(digest, tls_policy_digest(accept->policy), sizeof(digest));
-    digest[0] ^= accept->quic; /* QUIC has its own context */
+    memcpy(digest, tls_policy_digest(policy), sizeof(digest));
+    digest[0] ^= is_quic; /* QUIC has its own context */
     struct tls_item *server = cache_find(&lib->servers, digest, TLS_DIGEST_BYTES);
     if (server == NULL) {
-        SSL_CTX *ctx = accept->quic ? tls_make_quic_server(lib, accept->policy)
-                                    : tls_make_server(lib, accept->policy);
+        SSL_CTX *ctx = is_quic ? tls_make_quic_server(lib, policy) : tls_make_server(lib, policy);
         if (ctx == NULL) {
-            return tls_err_take(err, RC_INVALID, "the policy cannot be used");
+            return NULL;
         }
         server = cache_add(&lib->servers, digest, TLS_DIGEST_BYTES);
         server->ctx = ctx;
     }
+    return server->ctx;
+}
+
+int tls_lib_accept(struct tls_lib *lib, const struct tls_accept *accept, struct buf *cipher,
+                   struct tls_engine **ret_eng, struct err_info *err)
+{
+    tls_err_clear();
+    SSL_CTX *ctx = tls_lib_server(lib, accept->policy, accept->quic);
+    if (ctx == NULL) {
+        return tls_err_take(err, RC_INVALID, "the policy cannot be used");
+    }
     const struct tls_item *cert = tls_lib_cert(lib, accept->cert);
-    SSL *ssl = cert != NULL ? SSL_new(server->ctx) : NULL;
+    SSL *ssl = cert != NULL ? SSL_new(ctx) : NULL;
     if (ssl == NULL || !attach_cert(ssl, cert)) {
         SSL_free(ssl);
         return tls_err_take(err, RC_INVALID, "the certificate cannot be used");
@@ -174,7 +182,7 @@ int tls_lib_accept(struct tls_lib *lib, const struct tls_accept *accept, struct 
     if (ring == NULL) {
         SSL_set_options(ssl, SSL_OP_NO_TICKET);
     } else {
-        (void)SSL_CTX_set_timeout(server->ctx, (long)ticket_ring_life_s(ring));
+        (void)SSL_CTX_set_timeout(ctx, (long)ticket_ring_life_s(ring));
         (void)SSL_set_num_tickets(ssl, 1); /* cannot fail */
         ASSERT(SSL_set_session_id_context(ssl, accept->domain, TLS_DIGEST_BYTES) == 1);
     }

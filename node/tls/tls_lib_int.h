@@ -70,6 +70,14 @@ struct tls_lib {
  */
 struct tls_item *tls_lib_cert(struct tls_lib *lib, const struct tls_cert *cert);
 
+/* The context of a policy; NULL: OpenSSL refuses it. Valid until the next call. */
+SSL_CTX *tls_lib_server(struct tls_lib *lib, const struct tls_policy *policy, bool is_quic);
+
+/* ---- tls_recheck.c ---- */
+
+/* For SSL_CTX_set_session_ticket_cb: stores the client's intermediates in its ticket. */
+int tls_ticket_add_chain(SSL *ssl, void *arg);
+
 /* ---- tls_host.c ---- */
 
 /* Adds the system CAs. SSL_CERT_FILE replaces the default bundle; SSL_CERT_DIR adds folders. */
@@ -87,6 +95,9 @@ bool tls_make_common(SSL_CTX *ctx, const struct tls_policy *policy);
 /* NULL: OpenSSL refuses, and its queue says why. */
 SSL_CTX *tls_make_server(struct tls_lib *lib, const struct tls_policy *policy);
 SSL_CTX *tls_make_client(struct tls_lib *lib, const struct tls_target *target);
+
+/* A verify callback that overrides some errors for a configured CA bundle. */
+int tls_verify_with_bundle(int ok, X509_STORE_CTX *ctx);
 
 /* Appends the line to the key log, if there is one. */
 void tls_log_key_line(const SSL *ssl, const char *line);

@@ -51,8 +51,7 @@ bool tls_make_common(SSL_CTX *ctx, const struct tls_policy *policy)
            SSL_CTX_set_min_proto_version(ctx, policy->min_version) == 1;
 }
 
-/* Overrides some verification errors for a configured CA bundle. */
-static int on_verify(int ok, X509_STORE_CTX *ctx)
+int tls_verify_with_bundle(int ok, X509_STORE_CTX *ctx)
 {
     if (ok == 1) {
         return 1;
@@ -91,10 +90,10 @@ static int on_verify(int ok, X509_STORE_CTX *ctx)
     return 1;
 }
 
-/* Continues after every error. on_verify clears the context's error, so the session keeps it. */
+/* Continues after every error. An override clears the context's error, so the session keeps it. */
 static int on_verify_any(int ok, X509_STORE_CTX *ctx)
 {
-    if (on_verify(ok, ctx) != 1) {
+    if (tls_verify_with_bundle(ok, ctx) != 1) {
         int error = X509_STORE_CTX_get_error(ctx);
         tls_session_of_chain(ctx)->verify_error =
             (uint16_t)(error != X509_V_OK ? error : X509_V_ERR_UNSPECIFIED);
@@ -293,6 +292,7 @@ static bool ask_client(struct tls_lib *lib, SSL_CTX *ctx, const struct tls_polic
     SSL_CTX_set_client_CA_list(ctx, names);
     SSL_CTX_set_cert_store(ctx, store); /* takes it */
     SSL_CTX_set_verify_depth(ctx, policy->verify_depth);
+    (void)SSL_CTX_set_session_ticket_cb(ctx, tls_ticket_add_chain, NULL, NULL); /* cannot fail */
     if (policy->client_auth == TLS_CLIENT_AUTH_UNVERIFIED) {
         SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, on_verify_any);
         SSL_CTX_set_cert_verify_callback(ctx, accept_any_chain, NULL);
@@ -300,7 +300,7 @@ static bool ask_client(struct tls_lib *lib, SSL_CTX *ctx, const struct tls_polic
     }
     int mode = SSL_VERIFY_PEER;
     mode |= policy->client_auth == TLS_CLIENT_AUTH_REQUIRED ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0;
-    SSL_CTX_set_verify(ctx, mode, on_verify);
+    SSL_CTX_set_verify(ctx, mode, tls_verify_with_bundle);
     return true;
 }
 
@@ -353,7 +353,7 @@ static bool check_server(struct tls_lib *lib, SSL_CTX *ctx, const struct tls_tar
     if (target->ca != NULL) {
         X509_STORE_free(store); /* the context has its own reference */
     }
-    SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, target->ca != NULL ? on_verify : NULL);
+    SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, target->ca != NULL ? tls_verify_with_bundle : NULL);
     SSL_CTX_set_verify_depth(ctx, target->verify_depth);
     if (target->verify == TLS_VERIFY_CA_ONLY) {
         return true;

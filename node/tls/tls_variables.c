@@ -77,7 +77,7 @@ static void put_result(struct buf *out, const X509 *x509, long result)
 void tls_put_variable(const struct tls_engine *eng, enum template_var var, struct buf *out)
 {
     const SSL *ssl = tls_engine_ssl(eng);
-    const X509 *x509 = SSL_get0_peer_certificate(ssl);
+    const X509 *x509 = tls_peer_certificate(ssl);
     if (var == TEMPLATE_CERT_VERIFY) {
         put_result(out, x509, SSL_get_verify_result(ssl));
         return;

@@ -435,6 +435,12 @@ static struct sock *side_raw(struct client_side *side)
     return is_raw ? &client->sock : NULL;
 }
 
+/* HTTP/1 can refuse a request only by closing, after which most clients repeat it. */
+static void side_reconnect(struct client_side *side, UNUSED bool refuses)
+{
+    of_side(side)->keep = false;
+}
+
 const struct client_ops client_side_ops = {
     .local = side_local,
     .peer = side_peer,
@@ -448,5 +454,6 @@ const struct client_ops client_side_ops = {
     .hold = side_hold,
     .finish = side_finish,
     .raw = side_raw,
+    .reconnect = side_reconnect,
 };
 CHECK_OPS_BEFORE(client_side_ops, check_upgrade);

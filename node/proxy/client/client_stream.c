@@ -449,6 +449,10 @@ static void side_answer(struct client_side *side, const struct exchange_answer *
     status_render(&local, list, &body);
     h2_put_fields(&fields, http_fields_of(list));
     stream->declined = local.status >= 300;
+    if (answer->reason == REASON_WRONG_NODE && stream->mux->conn->acceptor->hop) {
+        /* The relaying node may serve the route on a new connection. */
+        stream->mux->ops->shut_down(stream->mux, false);
+    }
     end_exchange(stream);
     stream->left = body.len;
     send_head(stream, &fields, body.len == 0);
@@ -461,7 +465,14 @@ static void side_cut(struct client_side *side)
 {
     struct client_stream *stream = of_side(side);
     discharge(stream);
-    stream->mux->ops->reset(stream, STREAM_INTERNAL);
+    stream->mux->ops->reset(stream, stream->is_refused ? STREAM_REFUSED : STREAM_INTERNAL);
+}
+
+static void side_reconnect(struct client_side *side, bool refuses)
+{
+    struct client_stream *stream = of_side(side);
+    stream->is_refused |= refuses;
+    stream->mux->ops->shut_down(stream->mux, refuses);
 }
 
 static void side_finish(struct client_side *side)
@@ -508,6 +519,7 @@ static const struct client_ops side_ops = {
     .finish = side_finish,
     .check_upgrade = stream_websocket_check,
     .raw = side_raw,
+    .reconnect = side_reconnect,
 };
 CHECK_OPS_BEFORE(side_ops, check_upgrade);
 

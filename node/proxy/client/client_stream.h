@@ -39,6 +39,7 @@ enum stream_error {
     STREAM_MALFORMED,
     STREAM_INTERNAL, /* the response cannot be completed */
     STREAM_STALLED,
+    STREAM_REFUSED, /* the request was not processed, so the client may repeat it */
 };
 
 enum stream_head { STREAM_HEAD_INTERIM = 0, STREAM_HEAD_WITH_BODY, STREAM_HEAD_ONLY };
@@ -88,6 +89,7 @@ struct client_stream {
     bool discarding : 1; /* the response is sent; the rest of the request is dropped */
     bool is_grpc : 1;    /* set only if the request has a body */
     bool is_duplex : 1;  /* neither the request body nor the response body has a length */
+    bool is_refused : 1; /* see client_ops.reconnect */
     bool delays_end : 1; /* the end of the response waits for the end of the request */
 };
 
@@ -112,6 +114,8 @@ struct client_mux_ops {
     /* As in client_ops. */
     void (*local)(const struct client_mux *mux, struct addr *ret_local);
     bool (*peer)(const struct client_mux *mux, struct addr *ret_peer);
+    /* Begins a graceful shutdown. With `refuses`, its first GOAWAY is the final one. */
+    void (*shut_down)(struct client_mux *mux, bool refuses);
     /* Optional. A successful response is about to end before its request. */
     void (*on_early_success)(struct client_stream *stream);
 };

@@ -86,10 +86,9 @@ static void reset(struct h2_stream *stream, uint32_t error)
 static void mux_reset(struct client_stream *base, enum stream_error error)
 {
     static const uint32_t codes[] = {
-        [STREAM_NO_ERROR] = NGHTTP2_NO_ERROR,
-        [STREAM_MALFORMED] = NGHTTP2_PROTOCOL_ERROR,
-        [STREAM_INTERNAL] = NGHTTP2_INTERNAL_ERROR,
-        [STREAM_STALLED] = NGHTTP2_CANCEL,
+        [STREAM_NO_ERROR] = NGHTTP2_NO_ERROR,       [STREAM_MALFORMED] = NGHTTP2_PROTOCOL_ERROR,
+        [STREAM_INTERNAL] = NGHTTP2_INTERNAL_ERROR, [STREAM_STALLED] = NGHTTP2_CANCEL,
+        [STREAM_REFUSED] = NGHTTP2_REFUSED_STREAM,
     };
     if (error == STREAM_INTERNAL && base->tunnel && h2_stream_of(base)->out.len != 0) {
         h2_stream_of(base)->broken = true; /* the endpoint's last message may be complete */
@@ -328,6 +327,17 @@ static bool mux_peer(const struct client_mux *mux, struct addr *ret_peer)
     return io_peer_addr(client_of_conn(mux->conn)->sock.fd, ret_peer);
 }
 
+static void mux_shut_down(struct client_mux *mux, bool refuses)
+{
+    struct client *client = client_of_conn(mux->conn);
+    if (refuses) {
+        h2_refuse_streams(client);
+        h2_flush_soon(client);
+    } else {
+        client->relay_drains = true; /* GOAWAY waits for a pause between requests */
+    }
+}
+
 const struct client_mux_ops h2_mux_ops = {
     .send_head = send_head,
     .send_data = send_data,
@@ -340,6 +350,7 @@ const struct client_mux_ops h2_mux_ops = {
     .arm = h2_arm,
     .local = mux_local,
     .peer = mux_peer,
+    .shut_down = mux_shut_down,
 };
 CHECK_OPS_BEFORE(h2_mux_ops, on_early_success);
 

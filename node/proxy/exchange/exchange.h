@@ -85,6 +85,9 @@ struct client_ops {
     /* Where body bytes may go without framing and past data(), which counts as progress; NULL: not
      * to this client. What waits there goes first. */
     struct sock *(*raw)(struct client_side *side);
+    /* Ends the connection gracefully, so that the client opens another. With `refuses`, the
+     * connection accepts no further request, and cut() reports this one as not processed. */
+    void (*reconnect)(struct client_side *side, bool refuses);
     /* Optional. Validates the final response to an upgrade request; false causes a 502. */
     bool (*check_upgrade)(struct client_side *side, struct http_message *response);
 };

@@ -10,6 +10,7 @@
 #include "node/proxy/exchange/exchange_tls.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/suspension.h"
+#include "node/proxy/exchange/tls_changes.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/match/exchange_match.h"
 #include "node/proxy/route/local_copy.h"
@@ -266,6 +267,18 @@ refuse_path(struct exchange *exchange, const struct exchange_request *request,
     return REASON_BAD_PATH;
 }
 
+/* A condition may read the client's identity, which a changed policy can withdraw.
+ * exchange_check_scheme acts on the result of that check. */
+static inline struct rule_choice match_conditions(struct exchange *exchange,
+                                                  const struct exchange_request *request,
+                                                  struct host *host, struct uri_path *path)
+{
+    if (request->tls != NULL && exchange->trace == NULL && !host_is_forwarded(host)) {
+        (void)tls_changes_check_policy(exchange, request, host);
+    }
+    return exchange_match_request(exchange, request, &host->rules, path);
+}
+
 /* Sets the host and the rule, and checks what precedes the filters. */
 static enum reason find_rule(struct exchange *exchange, const struct exchange_request *request,
                              const struct settings *settings, struct uri_path *path,
@@ -301,7 +314,7 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
 match:
     choice = (struct rule_choice){0};
     if (UNLIKELY(host->rules.matcher_count != 0)) {
-        choice = exchange_match_request(exchange, request, &host->rules, path);
+        choice = match_conditions(exchange, request, host, path);
         if (choice.checks_client && (reason = client_address_check(exchange, request->client, host,
                                                                    choice.rule)) != REASON_NONE) {
             return reason;

@@ -8,6 +8,7 @@
 #include "node/proxy/exchange/exchange_int.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/identity.h"
+#include "node/proxy/exchange/tls_changes.h"
 #include "node/proxy/exchange/tls_client.h"
 #include "node/proxy/route/local_copy.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -79,45 +80,26 @@ bool exchange_passes_mtls(const struct exchange *exchange, const struct exchange
                                                             rule->client_cert, rule->route->name);
 }
 
-static const struct tls_policy *host_policy(const struct exchange *exchange)
-{
-    const struct host_tls *own = exchange->host->tls;
-    const struct proxy_tls *defaults = worker_tls(exchange->worker);
-    return own != NULL && own->policy != NULL ? own->policy
-           : defaults != NULL                 ? defaults->policy
-                                              : NULL;
-}
-
 bool exchange_host_has_mtls(const struct exchange *exchange)
 {
     if (UNLIKELY(exchange->trace != NULL)) {
         return exchange->trace->host_has_mtls;
     }
-    const struct tls_policy *policy = host_policy(exchange);
+    const struct tls_policy *policy = tls_policy_of_host(exchange->worker, exchange->host);
     return policy != NULL && tls_policy_asks_for_certificate(policy);
 }
 
-/* What the host demands of connections now is what this one was made by (RFC 9110 15.5.20). */
-static bool is_directed(const struct exchange *exchange, const struct client_tls *tls)
+/* A browser reuses another host's connection if the certificate covers both. */
+static bool lacks_protocol(struct exchange *exchange, const struct exchange_request *request)
 {
-    const struct tls_policy *policy = host_policy(exchange);
-    return policy != NULL && memcmp(tls_policy_digest(policy), tls->policy, TLS_DIGEST_BYTES) == 0;
-}
-
-/* A browser reuses another host's HTTP/2 connection if the certificate covers both. */
-static bool needs_http1(const struct exchange *exchange, const struct exchange_request *request)
-{
-    const char *server_name = request->tls->server_name;
-    return request->message.version == HTTP_2 &&
-           !host_offers_http2(exchange->host->tls, worker_defaults(exchange->worker)) &&
-           server_name[0] != '\0' && strcmp(server_name, request->message.head->host_name) != 0;
-}
-
-/* The same for a host that has opted out of HTTP/3. */
-static bool needs_tcp(const struct exchange *exchange, const struct exchange_request *request)
-{
-    return UNLIKELY(request->message.version == HTTP_3) && exchange->host->tls != NULL &&
-           exchange->host->tls->http3_off;
+    const struct host_tls *own = exchange->host->tls;
+    if (request->message.version == HTTP_2 &&
+        !host_offers_http2(own, worker_defaults(exchange->worker))) {
+        return !tls_changes_leave_protocol(exchange, request) &&
+               request->tls->server_name[0] != '\0';
+    }
+    return UNLIKELY(request->message.version == HTTP_3) && own != NULL && own->http3_off &&
+           !tls_changes_leave_protocol(exchange, request);
 }
 
 /* Groups of different sets ignore each other, so no tenant can put another's hosts in a group. */
@@ -150,6 +132,9 @@ enum reason exchange_check_scheme(struct exchange *exchange, const struct exchan
         FILTER_CAUSE(exchange, "the route is there for plain HTTP only");
         return REASON_NO_ROUTE;
     }
+    if (rule->termination == PROXY_PASSTHROUGH && exchange->trace == NULL) {
+        return tls_changes_check_relayed(exchange, request);
+    }
     if (rule->termination == PROXY_PASSTHROUGH || rule->misdirected) {
         FILTER_CAUSE(exchange, "the route's TLS policy is not that of its host");
         return REASON_MISDIRECTED;
@@ -161,8 +146,11 @@ enum reason exchange_check_scheme(struct exchange *exchange, const struct exchan
         }
         return REASON_NONE;
     }
-    if (!is_directed(exchange, request->tls) || needs_http1(exchange, request) ||
-        needs_tcp(exchange, request) ||
+    enum reason reason = tls_changes_check_policy(exchange, request, exchange->host);
+    if (reason != REASON_NONE) {
+        return reason;
+    }
+    if (lacks_protocol(exchange, request) ||
         (UNLIKELY(rule->in_connection_group) && is_in_other_group(exchange, request))) {
         return REASON_MISDIRECTED;
     }

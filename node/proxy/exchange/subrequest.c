@@ -117,6 +117,10 @@ static void ignore_finish(UNUSED struct client_side *side)
 {
 }
 
+static void ignore_reconnect(UNUSED struct client_side *side, UNUSED bool refuses)
+{
+}
+
 static const struct client_ops memory_client = {
     .interim = ignore_interim,
     .head = on_head,
@@ -130,6 +134,7 @@ static const struct client_ops memory_client = {
     .tls = no_tls,
     .finish = ignore_finish,
     .raw = no_socket,
+    .reconnect = ignore_reconnect,
 };
 CHECK_OPS_BEFORE(memory_client, check_upgrade);
 

@@ -282,10 +282,9 @@ static void send_end(struct client_stream *base, struct http_fields trailers)
 static void reset(struct client_stream *base, enum stream_error error)
 {
     static const enum h3_error codes[] = {
-        [STREAM_NO_ERROR] = H3_NO_ERROR,
-        [STREAM_MALFORMED] = H3_MESSAGE_ERROR,
-        [STREAM_INTERNAL] = H3_INTERNAL_ERROR,
-        [STREAM_STALLED] = H3_REQUEST_CANCELLED,
+        [STREAM_NO_ERROR] = H3_NO_ERROR,        [STREAM_MALFORMED] = H3_MESSAGE_ERROR,
+        [STREAM_INTERNAL] = H3_INTERNAL_ERROR,  [STREAM_STALLED] = H3_REQUEST_CANCELLED,
+        [STREAM_REFUSED] = H3_REQUEST_REJECTED,
     };
     h3_stream_reset(of_base(base), codes[error]);
 }
@@ -321,6 +320,16 @@ static bool peer_address(const struct client_mux *mux, struct addr *ret_peer)
     return true;
 }
 
+static void shut_down(struct client_mux *mux, bool refuses)
+{
+    struct quic_conn *conn = CONTAINER_OF(mux, struct quic_conn, mux);
+    if (refuses) {
+        h3_refuse_streams(conn);
+    } else {
+        h3_shut_down(conn);
+    }
+}
+
 const struct client_mux_ops h3_mux_ops = {
     .send_head = send_head,
     .send_data = send_data,
@@ -332,5 +341,6 @@ const struct client_mux_ops h3_mux_ops = {
     .arm = h3_arm,
     .local = local_address,
     .peer = peer_address,
+    .shut_down = shut_down,
 };
 CHECK_OPS_BEFORE(h3_mux_ops, on_early_success);

@@ -6,11 +6,11 @@
 #include "node/base/host_address.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/proxy/api/proxy_address_hosts.h"
 #include "node/proxy/client/client.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/forwarding.h"
 #include "node/proxy/route/local_copy.h"
+#include "node/proxy/route/server_name.h"
 #include "node/proxy/tcp/hello_plan.h"
 #include "node/proxy/tcp/listener_port.h"
 #include "node/proxy/tcp/tcp.h"
@@ -225,35 +225,6 @@ static void count_if_forwarded(struct worker *worker, uint64_t table, const char
     }
 }
 
-/* A client without a server name belongs to the host of the address that it has connected to, if
- * an operator wrote that host and it has a certificate for the address. Only an owner knows the
- * certificate, so a non-owner forwards. */
-static const struct host *find_host(struct worker *worker, uint64_t table, const char *name,
-                                    const char *address)
-{
-    const struct host *named = hosts_find_tls(&worker->catalog->hosts, table, name);
-    if (address[0] == '\0' ||
-        hosts_find_tls(&worker->catalog->hosts, proxy_address_table(table), address) == NULL) {
-        return named;
-    }
-    const struct host *host = hosts_find_tls(&worker->catalog->hosts, table, address);
-    if (host == NULL || host->wildcard || host->tls == NULL ||
-        (named != NULL && named->tls != NULL && named->tls->passthrough != NULL &&
-         !host_is_forwarded(named))) {
-        return named;
-    }
-    if (host_is_forwarded(host)) {
-        return host->tls->passthrough != NULL &&
-                       !tcp_rule_of(host->tls->passthrough)->forward_refuse
-                   ? host
-                   : named;
-    }
-    return host->tls->passthrough == NULL && host->tls->cert != NULL &&
-                   tls_cert_covers(host->tls->cert, address)
-               ? host
-               : named;
-}
-
 const char *hello_address(const char *name, int fd, const struct addr *local,
                           char out[ADDR_TEXT_MAX])
 {
@@ -271,7 +242,7 @@ const struct host *hello_find_plan(struct worker *worker, uint64_t table, const 
                                    const char *address, bool may_relay, struct hello_plan *ret_plan)
 {
     const struct proxy_tls *defaults = worker_tls(worker); /* makes it online */
-    const struct host *host = find_host(worker, table, name, address);
+    const struct host *host = server_name_host(&worker->catalog->hosts, table, name, address);
     if (host_is_forwarded(host) &&
         (!may_relay || !host_has_usable_owner(host, worker_now(worker)))) {
         const struct host *copy = host_local_copy(host, table, true);
@@ -403,8 +374,8 @@ bool hello_host(const struct tcp *tcp, const char *bytes, size_t len,
     }
     char text[ADDR_TEXT_MAX];
     const char *address = hello_address(seen.server_name, tcp->client.fd, &tcp->local, text);
-    const struct host *host =
-        find_host(tcp->worker, tcp->acceptor->table, seen.server_name, address);
+    const struct host *host = server_name_host(&tcp->worker->catalog->hosts, tcp->acceptor->table,
+                                               seen.server_name, address);
     if (host != NULL) {
         (void)host_format(host, ret_host);
     }

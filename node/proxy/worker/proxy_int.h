@@ -105,6 +105,7 @@ struct proxy {
     char *node_name;
     char *spool_folder;
     bool draining;
+    bool has_new_tls_demand;        /* see reconnect_after_tls_change */
     bool running;                   /* workers have their threads */
     struct settings *next_settings; /* until the transaction is committed; NULL: no change */
 };
