@@ -42,7 +42,7 @@ struct proxy_blocked proxy_blocked_networks(const struct proxy *proxy)
 static const struct cidr_set *listener_senders(const struct listener_port *port)
 {
     const struct peer_filter *peers = port->peers;
-    return peers != NULL && port->config.greeting == PROXY_GREETING_ALWAYS ? peers->allow : NULL;
+    return peers != NULL && port->greeting == PROXY_GREETING_ALWAYS ? peers->allow : NULL;
 }
 
 bool proxy_lists_sender(const struct proxy *proxy, const struct addr *address)

@@ -12,6 +12,7 @@
 #include "node/proxy/tcp/greet.h"
 #include "node/proxy/tcp/hello.h"
 #include "node/proxy/tcp/park.h"
+#include "node/proxy/tcp/peers.h"
 #include "node/proxy/tcp/tcp.h"
 #include "node/proxy/thread.h"
 #include "node/proxy/upstream/mux.h"
@@ -274,6 +275,90 @@ void listener_slot_open(struct worker *worker, struct listener_slot *slot)
     }
 }
 
+static bool reads_header_alike(const struct client *client, enum proxy_greeting before,
+                               enum proxy_greeting now)
+{
+    const struct worker *worker = client->sock.worker;
+    struct addr peer;
+    if (!io_peer_addr(client->sock.fd, &peer)) {
+        return false;
+    }
+    peer = addr_unmapped(&peer);
+    return peer_sends_header(worker, before, &peer) == peer_sends_header(worker, now, &peer);
+}
+
+struct greeting_mail {
+    const struct listener_port *port; /* only compared, because it may have been freed */
+};
+
+static void greeting_on_mail(struct worker *worker, const void *arg)
+{
+    const struct greeting_mail *mail = arg;
+    worker_online(worker);
+    struct listener_port *port = worker->proxy->listener_ports;
+    while (port != NULL && port != mail->port) {
+        port = port->next;
+    }
+    if (port == NULL) {
+        return;
+    }
+    struct acceptor *acceptor = &port->slots[worker->io.idx].acceptor;
+    enum proxy_greeting before = acceptor->greeting;
+    acceptor->greeting = port->greeting;
+    client_read_fresh(worker);
+    for (struct client_conn *conn = worker->clients, *next = NULL; conn != NULL; conn = next) {
+        const struct client *client = client_of_conn(conn);
+        next = conn->next;
+        if (conn->acceptor != acceptor) {
+            continue;
+        }
+        if (client != NULL ? !reads_header_alike(client, before, acceptor->greeting)
+                           : peer_sends_header(worker, acceptor->greeting, &conn->addr)) {
+            conn->ops->drain(conn, true);
+        }
+    }
+}
+
+void proxy_listener_set_greeting(struct listener_port *port, enum proxy_greeting greeting)
+{
+    if (atomic_exchange(&port->greeting, greeting) != greeting) {
+        const struct greeting_mail mail = {port};
+        port->proxy->listeners_version++;
+        workers_call_mt(port->proxy, greeting_on_mail, &mail, sizeof(mail));
+    }
+}
+
+/* Whether the Listener of a closed port accepts the same client on another socket. */
+static bool has_successor(const struct listener_slot *slot, const struct client *client)
+{
+    struct addr local;
+    if (!slot->port->accepts_queued || !io_local_addr(client->sock.fd, &local)) {
+        return false;
+    }
+    local = addr_unmapped(&local);
+    const struct listener_port *port = listener_port_successor(slot->port, &local);
+    return port != NULL && reads_header_alike(client, slot->acceptor.greeting, port->greeting);
+}
+
+/* Closing an idle connection can lose a request, so a client that may stay gets one more. */
+static void drain_slot(struct worker *worker, const struct listener_slot *slot)
+{
+    worker_online(worker);
+    client_read_fresh(worker);
+    for (struct client_conn *conn = worker->clients, *next = NULL; conn != NULL; conn = next) {
+        struct client *client = client_of_conn(conn);
+        next = conn->next;
+        if (conn->acceptor != &slot->acceptor) {
+            continue;
+        }
+        if (client != NULL && has_successor(slot, client)) {
+            client_drain_relayed(client, false);
+        } else {
+            conn->ops->drain(conn, true);
+        }
+    }
+}
+
 void listener_slot_close(struct worker *worker, struct listener_slot *slot)
 {
     /* Closing the socket resets the clients that are connecting. */
@@ -284,7 +369,7 @@ void listener_slot_close(struct worker *worker, struct listener_slot *slot)
         acceptor_abandon(&slot->acceptor);
     }
     if (counter_read(&slot->acceptor.open) != 0) {
-        client_drain_acceptor(worker, &slot->acceptor);
+        drain_slot(worker, slot);
     }
     slot->next = worker->closed_slots;
     worker->closed_slots = slot;
@@ -333,6 +418,9 @@ void listener_slots_release(struct worker *worker)
             acceptor_close(&slot->acceptor);
             worker_settle(worker);
             slot->close_ms = 0;
+            if (slot->acceptor.tcp == NULL) {
+                drain_slot(worker, slot); /* the clients that it has accepted meanwhile */
+            }
         }
     }
     struct port_set used = {0};

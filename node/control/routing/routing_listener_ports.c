@@ -188,20 +188,49 @@ static void set_error(struct route_table *table, char *error)
     table->error = error;
 }
 
-static void keep_or_close(struct routing *routing, struct route_table *table,
-                          const struct listener_address *old)
+static int open_address(struct routing *routing, const struct route_table *table,
+                        struct listener_address *address, struct err_info *err)
+{
+    const struct proxy_peers peers = compile_listener_peers(table_spec(table));
+    char text[ADDR_TEXT_MAX];
+    int rc = proxy_listener_open(routing->proxy, &address->config, &peers, &address->port, err);
+    if (rc == RC_OK) {
+        routing->tables.ports_changed = true;
+        log_info("listening", "protocol=%s address=%s listener=%s",
+                 address->config.tls ? "https" : "http", addr_format(&address->config.addr, text),
+                 table->name);
+    }
+    return rc;
+}
+
+static void keep_address(const struct route_table *table, struct listener_address *old)
 {
     struct listener_address *same = find_address(table, &old->config.addr);
     if (same != NULL && same->config.tls == old->config.tls &&
-        same->config.greeting == old->config.greeting) {
+        same->config.table == old->config.table) {
         same->port = old->port;
-    } else if (old->port != NULL) {
-        char text[ADDR_TEXT_MAX];
-        proxy_listener_close(old->port);
-        routing->tables.ports_changed = true;
-        log_info("a Listener closed an address", "listener=%s address=%s", table->name,
-                 addr_format(&old->config.addr, text));
+        old->port = NULL;
     }
+}
+
+/* Between a wildcard and a specific address, the new socket opens first, so that the clients of
+ * both find no closed port. */
+static void close_address(struct routing *routing, const struct route_table *table,
+                          const struct listener_address *old)
+{
+    char text[ADDR_TEXT_MAX];
+    for (size_t i = 0; i < table->address_count; i++) {
+        struct listener_address *next = &table->addresses[i];
+        struct err_info err = {0};
+        if (next->port == NULL && addrs_overlap(&next->config.addr, &old->config.addr) &&
+            addr_compare(&next->config.addr, &old->config.addr) != 0) {
+            (void)open_address(routing, table, next, &err); /* open_addresses reports a failure */
+        }
+    }
+    proxy_listener_close(old->port);
+    routing->tables.ports_changed = true;
+    log_info("a Listener closed an address", "listener=%s address=%s", table->name,
+             addr_format(&old->config.addr, text));
 }
 
 static void decide(struct routing *routing, struct route_table *table)
@@ -230,7 +259,12 @@ static void decide(struct routing *routing, struct route_table *table)
     }
     mark_tcp_port(routing, table->port);
     for (size_t i = 0; i < old_count; i++) {
-        keep_or_close(routing, table, &old[i]);
+        keep_address(table, &old[i]);
+    }
+    for (size_t i = 0; i < old_count; i++) {
+        if (old[i].port != NULL) {
+            close_address(routing, table, &old[i]);
+        }
     }
     mem_free(old);
 }
@@ -256,19 +290,11 @@ static void open_addresses(struct routing *routing, struct route_table *table)
     for (size_t i = 0; i < table->address_count; i++) {
         struct listener_address *address = &table->addresses[i];
         struct err_info err = {0};
-        char text[ADDR_TEXT_MAX];
         if (address->port != NULL) {
             proxy_listener_set_peers(address->port, &peers);
             proxy_listener_set_public_port(address->port, address->config.public_port);
-            continue;
-        }
-        if (proxy_listener_open(routing->proxy, &address->config, &peers, &address->port, &err) ==
-            RC_OK) {
-            routing->tables.ports_changed = true;
-            log_info("listening", "protocol=%s address=%s listener=%s",
-                     address->config.tls ? "https" : "http",
-                     addr_format(&address->config.addr, text), table->name);
-        } else if (error == NULL) {
+            proxy_listener_set_greeting(address->port, address->config.greeting);
+        } else if (open_address(routing, table, address, &err) != RC_OK && error == NULL) {
             error = mem_strdup(err.text);
         }
     }

@@ -66,6 +66,9 @@ MUST_CHECK int proxy_listener_open(struct proxy *proxy, const struct proxy_liste
 void proxy_listener_set_public_port(struct listener_port *port, uint16_t public_port);
 void proxy_listener_set_peers(struct listener_port *port, const struct proxy_peers *peers);
 
+/* Also ends the connections of the peers for which this adds or removes the PROXY header. */
+void proxy_listener_set_greeting(struct listener_port *port, enum proxy_greeting greeting);
+
 /* Opens the port without an address that every Https Listener has. It receives the TLS connections
  * that other nodes forward, and holds the Listener's certificates. */
 struct listener_port *proxy_listener_open_hop(struct proxy *proxy, uint64_t table);

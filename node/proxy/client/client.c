@@ -1028,11 +1028,6 @@ struct client *client_of_conn(const struct client_conn *conn)
 
 void client_drain_all(struct worker *worker)
 {
-    client_drain_acceptor(worker, NULL);
-}
-
-void client_drain_acceptor(struct worker *worker, const struct acceptor *acceptor)
-{
     client_read_fresh(worker); /* one that was accepted has its request served */
-    client_conns_drain(worker, acceptor);
+    client_conns_drain(worker);
 }

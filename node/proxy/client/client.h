@@ -131,8 +131,6 @@ void client_read_fresh(struct worker *worker);
 /* The worker drains: busy connections close after their response, and idle ones after one more
  * request or at proxy_keep_idle_until. Those that were used recently always get a grace period. */
 void client_drain_all(struct worker *worker);
-/* The same for the clients of one acceptor, which has closed. */
-void client_drain_acceptor(struct worker *worker, const struct acceptor *acceptor);
 /* Asks the client to reconnect, for example because its relaying node is going out of service. It
  * may be called repeatedly. */
 void client_drain_relayed(struct client *client, bool closes_idle);

@@ -25,13 +25,11 @@ void client_conn_close(struct worker *worker, struct client_conn *conn)
     binding_list_close(&conn->bindings);
 }
 
-void client_conns_drain(struct worker *worker, const struct acceptor *acceptor)
+void client_conns_drain(struct worker *worker)
 {
     for (struct client_conn *conn = worker->clients, *next = NULL; conn != NULL; conn = next) {
         next = conn->next;
-        if (acceptor == NULL || conn->acceptor == acceptor) {
-            conn->ops->drain(conn, acceptor != NULL);
-        }
+        conn->ops->drain(conn, false);
     }
 }
 

@@ -44,8 +44,8 @@ void client_conn_open(struct worker *worker, struct client_conn *conn);
 void client_conn_close(struct worker *worker, struct client_conn *conn);
 
 /* Busy connections close after their responses, idle ones now or after a grace period for one more
- * request. `acceptor` is that of a listener that has closed, or NULL when the worker drains. */
-void client_conns_drain(struct worker *worker, const struct acceptor *acceptor);
+ * request. */
+void client_conns_drain(struct worker *worker);
 void client_conns_abort(struct worker *worker);
 void client_conns_list_holders(struct worker *worker, enum overload_resource resource,
                                struct holder_list *list);

@@ -105,7 +105,7 @@ static void add_listeners(struct proxy *proxy)
     }
     for (const struct listener_port *at = proxy->listener_ports; at != NULL; at = at->next) {
         const struct proxy_listener *config = &at->config;
-        if (!config->tls || config->greeting == PROXY_GREETING_ALWAYS) {
+        if (!config->tls || at->greeting == PROXY_GREETING_ALWAYS) {
             continue;
         }
         const struct addr *addr = &config->addr;
@@ -114,7 +114,7 @@ static void add_listeners(struct proxy *proxy)
                 addr = &proxy->listen_addrs[i]; /* it shares that wildcard socket */
             }
         }
-        add_listener(proxy, addr, (struct quic_table){config->table, config->greeting});
+        add_listener(proxy, addr, (struct quic_table){config->table, at->greeting});
     }
 }
 

@@ -171,6 +171,7 @@ static struct listener_port *port_new(struct proxy *proxy, enum listener_port_ki
     port->kind = kind;
     port->config = *config;
     port->public_port = config->public_port;
+    port->greeting = config->greeting;
     port->holders = proxy->worker_count;
     port->fds = mem_array(proxy->worker_count, sizeof(*port->fds));
     for (size_t i = 0; i < proxy->worker_count; i++) {
@@ -452,11 +453,26 @@ void listener_ports_reclaim(struct proxy *proxy)
     free_closed(proxy, false);
 }
 
+const struct listener_port *listener_port_successor(const struct listener_port *port,
+                                                    const struct addr *addr)
+{
+    for (const struct listener_port *at = port->proxy->listener_ports; at != NULL; at = at->next) {
+        if (at->kind != LISTENER_PORT_HOP && at->config.table == port->config.table &&
+            at->config.tls == port->config.tls && addrs_overlap(&at->config.addr, addr)) {
+            return at;
+        }
+    }
+    return NULL;
+}
+
 void proxy_listener_close(struct listener_port *port)
 {
     struct proxy *proxy = port->proxy;
     return_budget(port);
     unpublish(port);
+    if (port->kind == LISTENER_PORT_SOCKET) {
+        port->accepts_queued = listener_port_successor(port, &port->config.addr) != NULL;
+    }
     /* Draining workers close their sockets themselves, and the next process may be using them. */
     if (listener_port_has_socket(port) && !proxy->draining) {
         for (size_t i = 0; i < socket_count(port); i++) {

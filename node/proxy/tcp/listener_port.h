@@ -39,7 +39,8 @@ struct listener_port {
     bool is_of_range;    /* it has one socket for all workers */
     bool wanted;         /* scratch of tcp_port.c */
     bool accepts_queued; /* when it closes, the workers first accept the clients that wait */
-    _Atomic uint16_t public_port; /* the current value of config.public_port */
+    _Atomic uint16_t public_port;          /* the current value of config.public_port */
+    _Atomic(enum proxy_greeting) greeting; /* the same for config.greeting */
     struct proxy_listener config;
     _Atomic(struct listener_certs *) certs;
     _Atomic(struct peer_filter *) peers; /* of a Listener; NULL: all peers may connect */
@@ -63,6 +64,10 @@ MUST_CHECK int listener_port_bind(struct proxy *proxy, struct tcp_port *tcp,
                                   struct listener_port **ret_port, struct err_info *err);
 void listener_port_start(struct listener_port *port);
 void listener_port_discard(struct listener_port *port);
+
+/* For a closed port: an open one of the same Listener that overlaps `addr`, or NULL. */
+const struct listener_port *listener_port_successor(const struct listener_port *port,
+                                                    const struct addr *addr);
 
 /* Whether a socket in this list overlaps the address. */
 bool listener_ports_overlap(const struct listener_port *list, const struct addr *addr);

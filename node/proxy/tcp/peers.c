@@ -15,8 +15,8 @@
 
 #include <unistd.h>
 
-static bool sends_header(const struct worker *worker, enum proxy_greeting greeting,
-                         const struct addr *peer)
+bool peer_sends_header(const struct worker *worker, enum proxy_greeting greeting,
+                       const struct addr *peer)
 {
     return greeting == PROXY_GREETING_TRUSTED ? cidr_set_has(worker->proxy->proxy_trusted, peer)
                                               : greeting == PROXY_GREETING_ALWAYS;
@@ -51,7 +51,7 @@ void peers_accept_tcp(struct acceptor *acceptor, int fd, const struct addr *peer
     if (rule == NULL) {
         return;
     }
-    if (UNLIKELY(sends_header(acceptor->worker, rule->greeting, peer))) {
+    if (UNLIKELY(peer_sends_header(acceptor->worker, rule->greeting, peer))) {
         greet_accept(acceptor->worker, acceptor, fd, peer);
         return;
     }
@@ -63,7 +63,7 @@ void peers_resume_tcp(const struct tcp_origin *origin, const struct addr *peer)
 {
     struct worker *worker = origin->acceptor->worker;
     struct tcp_rule *rule = admitting_rule(origin->acceptor, origin->fd, peer);
-    if (rule != NULL && sends_header(worker, rule->greeting, peer)) {
+    if (rule != NULL && peer_sends_header(worker, rule->greeting, peer)) {
         tcp_accept_from(worker, origin, rule, NULL, 0);
     } else if (rule != NULL) {
         refuse_peer(worker, origin->fd);
@@ -78,7 +78,7 @@ void peers_accept_listener(struct acceptor *acceptor, int fd, const struct addr 
         CONTAINER_OF(acceptor, struct listener_slot, acceptor)->port->peers;
     if (filter != NULL && !peer_filter_allows(filter, peer)) {
         refuse_peer(worker, fd);
-    } else if (sends_header(worker, acceptor->greeting, peer)) {
+    } else if (peer_sends_header(worker, acceptor->greeting, peer)) {
         greet_accept(worker, acceptor, fd, peer);
     } else if (acceptor->tls) {
         hello_accept(worker, acceptor, fd, peer, NULL);

@@ -11,6 +11,9 @@
 
 struct tcp_origin;
 
+bool peer_sends_header(const struct worker *worker, enum proxy_greeting greeting,
+                       const struct addr *peer);
+
 /* Each takes the descriptor. Thread: the worker's. */
 void peers_accept_listener(struct acceptor *acceptor, int fd, const struct addr *peer);
 void peers_accept_tcp(struct acceptor *acceptor, int fd, const struct addr *peer);

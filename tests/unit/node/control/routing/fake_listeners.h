@@ -34,6 +34,11 @@ void proxy_listener_set_certs(struct listener_port *hop UNUSED,
 {
 }
 
+void proxy_listener_set_greeting(struct listener_port *port UNUSED,
+                                 enum proxy_greeting greeting UNUSED)
+{
+}
+
 void proxy_listener_close(struct listener_port *port UNUSED)
 {
 }
