@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/head_protocol.h"
 #include "node/proxy/exchange/request_spool.h"
 #include "node/proxy/exchange/response_source.h"
 #include "node/proxy/exchange/spare_buffers.h"
@@ -169,11 +170,18 @@ static void resume_client(struct exchange *exchange)
     }
 }
 
+/* The Backend may have changed since the head was encoded. */
+static void try_again(struct exchange *exchange)
+{
+    head_follow_protocol(exchange);
+    exchange_try(exchange);
+}
+
 static void on_hold_end(struct waiter *waiter)
 {
     struct exchange *exchange = CONTAINER_OF(waiter, struct exchange, waiter);
     resume_client(exchange);
-    exchange_try(exchange);
+    try_again(exchange);
 }
 
 /* Applies waitForEndpoint. Returns true if the request is held, or has been refused. */
@@ -325,7 +333,7 @@ static __attribute__((noinline)) void connect_failed(struct exchange *exchange,
     if (action == ATTEMPT_RETRY && has_backoff(exchange)) {
         back_off(exchange);
     } else if (action == ATTEMPT_RETRY) {
-        exchange_try(exchange); /* at most ATTEMPTS_MAX deep */
+        try_again(exchange); /* at most ATTEMPTS_MAX deep */
     } else {
         give_up(exchange, exchange->attempt.failure);
     }
@@ -359,7 +367,7 @@ void exchange_note_loss(const struct exchange *exchange)
 static void on_turn(struct waiter *waiter)
 {
     struct exchange *exchange = CONTAINER_OF(waiter, struct exchange, waiter);
-    exchange_try(exchange);
+    try_again(exchange);
 }
 
 /* A place at some endpoint; else the exchange waits, or is answered. */
@@ -446,7 +454,7 @@ void exchange_end_backoff(struct exchange *exchange)
         attempt_readmit(&exchange->attempt);
     }
     resume_client(exchange);
-    exchange_try(exchange);
+    try_again(exchange);
 }
 
 static void try_another(struct exchange *exchange)
@@ -456,7 +464,7 @@ static void try_another(struct exchange *exchange)
         return;
     }
     resume_client(exchange);
-    exchange_try(exchange);
+    try_again(exchange);
 }
 
 /* Sends the request to the same endpoint again, keeping its slot there. */
@@ -631,7 +639,7 @@ void exchange_leave_source(struct exchange *exchange)
     if (exchange_is_sampled(exchange)) {
         spans_end_wait(exchange);
     }
-    exchange_try(exchange);
+    try_again(exchange);
 }
 
 void exchange_discard_attempt(struct exchange *exchange, uint16_t status)
