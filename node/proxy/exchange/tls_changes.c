@@ -64,15 +64,11 @@ static bool has_digest(const struct tls_policy *policy, const uint8_t *digest)
     return policy != NULL && memcmp(tls_policy_digest(policy), digest, TLS_DIGEST_BYTES) == 0;
 }
 
-enum reason tls_changes_check_policy(struct exchange *exchange,
-                                     const struct exchange_request *request,
-                                     const struct host *host)
+static __attribute__((noinline, cold)) enum reason recheck(struct exchange *exchange,
+                                                           const struct exchange_request *request,
+                                                           const struct tls_policy *policy)
 {
     struct client_tls *tls = unconst(request->tls);
-    const struct tls_policy *policy = tls_policy_of_host(exchange->worker, host);
-    if (LIKELY(has_digest(policy, tls->policy))) {
-        return REASON_NONE;
-    }
     /* A certificate that the client has presented to one host must not open another. */
     const struct host *own = own_host(exchange, request);
     if (policy == NULL || is_relayed(own) ||
@@ -92,6 +88,15 @@ enum reason tls_changes_check_policy(struct exchange *exchange,
         exchange->client->ops->reconnect(exchange->client, false);
     }
     return REASON_NONE;
+}
+
+enum reason tls_changes_check_policy(struct exchange *exchange,
+                                     const struct exchange_request *request,
+                                     const struct host *host)
+{
+    const struct tls_policy *policy = tls_policy_of_host(exchange->worker, host);
+    return has_digest(policy, request->tls->policy) ? REASON_NONE
+                                                    : recheck(exchange, request, policy);
 }
 
 bool tls_changes_leave_protocol(struct exchange *exchange, const struct exchange_request *request)
