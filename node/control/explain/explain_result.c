@@ -9,7 +9,6 @@
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_int.h"
-#include "node/proxy/api/proxy_penalties.h"
 #include "node/proxy/limits/proxy_slots.h"
 
 #include <stdio.h>
@@ -130,33 +129,6 @@ static void explain_leases(struct explanation *explanation, const struct pool *p
     }
 }
 
-static void explain_penalties(struct explanation *explanation, const struct pool *pool)
-{
-    struct proxy_penalty penalties[ENDPOINTS_SHOWN];
-    size_t count = pool->backend != NULL
-                       ? backend_penalties(pool->backend, penalties, ARRAY_LEN(penalties))
-                       : 0;
-    for (size_t i = 0; i < count; i++) {
-        const struct proxy_penalty *penalty = &penalties[i];
-        char address[ADDR_TEXT_MAX];
-        char cause[128];
-        if (penalty->kind == PENALTY_SLOW) {
-            (void)snprintf(cause, sizeof(cause), "it is slow (%u ms, while the others take %u ms)",
-                           penalty->late_ms, penalty->usual_ms);
-        } else {
-            (void)snprintf(cause, sizeof(cause), "it %s (%u of its last %u requests)",
-                           penalty->kind == PENALTY_FAILING ? "fails" : "hangs", penalty->bad,
-                           penalty->total);
-        }
-        explain_step(explanation,
-                     "penalty: this node avoids %s of Backend %s%s, because %s; the next trial is "
-                     "due within %u s",
-                     addr_format(&penalty->addr, address), pool->name,
-                     penalty->is_for_one_client ? " for one client address" : "", cause,
-                     penalty->trial_in_ms / 1000 + 1);
-    }
-}
-
 /* Needs no traffic, unlike the problems in the route's status. */
 static void explain_plaintext(struct explanation *explanation, const struct object *route,
                               const struct pool *pool)
@@ -202,7 +174,7 @@ static size_t put_backend(struct explanation *explanation, const struct object *
     if (pool->endpoint_count != 0 && !pool_is_active(explanation->routing, pool)) {
         explain_step(explanation,
                      "only the owners resolve and probe the endpoints of Backend %s: the health "
-                     "shown is what they report, and only their own API shows penalties",
+                     "shown is what they report",
                      pool->name);
     }
     explain_zone_preference(explanation, pool);
@@ -218,7 +190,6 @@ static size_t put_backend(struct explanation *explanation, const struct object *
                      available, addresses, pool->name);
         ready = usable != 0 ? usable : addresses;
     }
-    explain_penalties(explanation, pool);
     const Skein__BackendSpec *spec = pool_spec(pool);
     if (spec != NULL && spec->wait_for_endpoint != NULL) {
         explain_step(explanation,

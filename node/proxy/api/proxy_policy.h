@@ -130,7 +130,7 @@ struct proxy_passive {
 /* How a backend uses its endpoints. */
 struct proxy_backend {
     enum balance {
-        BALANCE_RANDOM = 0, /* two weighted draws, the less loaded wins */
+        BALANCE_RANDOM = 0, /* in turn, unless a random rival is less loaded */
         BALANCE_LEAST_CONN,
         BALANCE_ROUND_ROBIN,
         BALANCE_HASH,  /* consistent, by hash_on; Source is PROXY_HASH_CLIENT */

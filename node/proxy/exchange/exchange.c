@@ -106,7 +106,7 @@ void exchange_start(struct worker *worker, struct client_side *side,
     exchange->replayable = true;
     exchange->client_addr = *request->client;
     exchange->waiter.rank = 0;
-    exchange->watch.sample.endpoint = NULL;
+    response_watch_cancel(&exchange->watch);
     buf_init(&exchange->trailers, WORKER_SCRATCH_BYTES);
     side->exchange = exchange;
     crash_attribute(0);
@@ -141,7 +141,7 @@ static void exchange_over(struct exchange *exchange)
     }
     in_flight_end(&worker->io.poller.in_flight, &exchange->awaited);
     exchange_account(exchange);
-    response_watch_end(&exchange->watch, WATCH_ABANDONED);
+    response_watch_abandon(&exchange->watch, worker_now(exchange->worker));
     place_cancel(&exchange->waiter);
     if (UNLIKELY(exchange->wishes)) {
         exchange_forward_end(exchange);
@@ -195,7 +195,7 @@ void exchange_stop_forwarding(struct exchange *exchange)
 {
     struct upstream_side *upstream = exchange->upstream;
     spans_interrupt(exchange);
-    response_watch_end(&exchange->watch, WATCH_ABANDONED);
+    response_watch_abandon(&exchange->watch, worker_now(exchange->worker));
     exchange->may_decline = false; /* what was sent is no longer known, so it cannot be declined */
     suspension_end(exchange);
     place_cancel(&exchange->waiter);
@@ -358,7 +358,7 @@ void exchange_request_data(struct exchange *exchange, const char *bytes, size_t 
 static inline void end_request(struct exchange *exchange, struct http_fields trailers)
 {
     exchange->request_done = true;
-    response_watch_sent(&exchange->watch, worker_now(exchange->worker));
+    exchange->watch.is_waiting = !exchange->response_begun;
     if (trailers.len != 0 && exchange->replayable &&
         buf_put(&exchange->trailers, trailers.data, trailers.len) != RC_OK) {
         exchange_forget_replay(exchange);

@@ -240,7 +240,7 @@ struct exchange {
     struct proxy_timeouts timeouts; /* none is 0, but for request_ms; from exchange_route on */
     struct buf trailers;            /* of the request, empty but for chunked ones */
     struct waiter waiter;           /* rank: always */
-    struct response_watch watch;    /* sample.endpoint: always */
+    struct response_watch watch;    /* endpoint: always */
     struct wheel_entry timer;       /* timed: for the whole exchange */
     struct exchange *race_prev;     /* watched: utlist, the worker's */
     struct exchange *race_next;

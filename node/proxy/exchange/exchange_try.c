@@ -16,6 +16,7 @@
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/balance.h"
 #include "node/proxy/route/hold.h"
+#include "node/proxy/route/verdict.h"
 #include "node/proxy/trace/spans.h"
 
 void exchange_forget_replay(struct exchange *exchange)
@@ -137,7 +138,6 @@ static struct place_ask ask_of(const struct exchange *exchange)
     return (struct place_ask){
         .backend = exchange->backend,
         .hash = exchange->hash,
-        .client = &exchange->client_addr,
         .wanted = exchange->wanted,
         .tried = exchange->attempt.tried,
         .tried_count = exchange->attempt.tried_count,
@@ -235,39 +235,44 @@ static __attribute__((noinline)) void begin_watch(struct exchange *exchange)
         (endpoint == exchange->wanted && (endpoint_flags(endpoint) & ENDPOINT_OUT) == 0)) {
         return;
     }
-    response_watch_end(&exchange->watch, WATCH_ABANDONED);
-    response_watch_begin(&exchange->watch, &exchange->worker->io, exchange->backend, endpoint,
-                         &exchange->client_addr);
-    exchange->watch.is_sending = !exchange->request_done && exchange->framing != H1_BODY_NONE;
+    response_watch_begin(&exchange->watch, endpoint,
+                         exchange->request_done || exchange->framing == H1_BODY_NONE,
+                         worker_now(exchange->worker));
 }
 
-/* A refusal is no measure of latency, or an endpoint that refuses everything would look best. */
+static enum outcome outcome_of_status(unsigned status)
+{
+    if (status >= 500 || status == 429) {
+        return OUTCOME_FAILURE;
+    }
+    return status < 300 || status == 304 ? OUTCOME_SUCCESS : OUTCOME_NEUTRAL;
+}
+
+/* After a 2xx, the body must follow. The result of a gRPC call comes with its trailers. */
 void exchange_watch_head(struct exchange *exchange, const struct http_message *response)
 {
+    static const char grpc_status[] = "grpc-status";
     const struct h1_head *head = response->head;
     struct response_watch *watch = &exchange->watch;
     if (exchange->has_source) {
-        response_watch_finish(watch, WATCH_ABANDONED);
-    } else if (head->status >= 500 || head->status == 429) {
-        response_watch_finish(watch, WATCH_FAILED);
-    } else if (exchange->grpc) { /* its result comes with the trailers */
-        static const char status[] = "grpc-status";
-        bool is_refusal = head->status != 200 ||
-                          h1_find_named(head, response->bytes, status, strlen(status)) != NULL;
-        response_watch_responded(watch, !is_refusal);
-    } else {
-        response_watch_responded(watch, head->status < 400);
-        if (head->status / 100 != 2 || exchange->is_stream) { /* otherwise the body must follow */
-            response_watch_finish(watch, WATCH_SERVED);
-        }
+        response_watch_cancel(watch);
+    } else if (head->status / 100 != 2 || (exchange->is_stream && !exchange->grpc)) {
+        response_watch_end(watch, outcome_of_status(head->status), worker_now(exchange->worker));
+    } else if (!exchange->grpc ||
+               h1_find_named(head, response->bytes, grpc_status, strlen(grpc_status)) == NULL) {
+        response_watch_head(watch);
     }
 }
 
 void exchange_watch_end(struct exchange *exchange)
 {
-    bool has_failed = exchange->grpc && (grpc_is_server_error(exchange->grpc_status) ||
-                                         exchange->grpc_status == GRPC_RESOURCE_EXHAUSTED);
-    response_watch_finish(&exchange->watch, has_failed ? WATCH_FAILED : WATCH_SERVED);
+    enum outcome outcome = OUTCOME_SUCCESS;
+    if (exchange->grpc && exchange->grpc_status != GRPC_OK) {
+        bool has_failed = grpc_is_server_error(exchange->grpc_status) ||
+                          exchange->grpc_status == GRPC_RESOURCE_EXHAUSTED;
+        outcome = has_failed ? OUTCOME_FAILURE : OUTCOME_NEUTRAL;
+    }
+    response_watch_end(&exchange->watch, outcome, worker_now(exchange->worker));
 }
 
 static void send_request(struct exchange *exchange, struct upstream_side *upstream)
@@ -429,7 +434,7 @@ void exchange_try(struct exchange *exchange)
 /* It has no upstream any more; its place goes to whoever waits for it. */
 static void detach(struct exchange *exchange)
 {
-    response_watch_end(&exchange->watch, WATCH_ABANDONED);
+    response_watch_cancel(&exchange->watch);
     exchange->upstream->exchange = NULL;
     exchange->upstream = NULL;
     place_give_back(exchange->worker, exchange->backend, exchange->endpoint);
@@ -470,7 +475,7 @@ static void try_another(struct exchange *exchange)
 /* Sends the request to the same endpoint again, keeping its slot there. */
 static void repeat(struct exchange *exchange)
 {
-    response_watch_end(&exchange->watch, WATCH_ABANDONED);
+    response_watch_cancel(&exchange->watch);
     struct endpoint *endpoint = exchange->endpoint;
     exchange->upstream->exchange = NULL;
     exchange->upstream = NULL;
@@ -528,12 +533,15 @@ void exchange_upstream_lost(struct exchange *exchange, enum lost lost, int error
         .blameless = cancelled || exchange->response_begun ||
                      (lost == LOST_CERTIFICATE && exchange->rule->target != NULL),
     };
-    /* Unlike passiveCheck, penalties count a broken body. A stream may end in silence. */
+    /* Unlike passiveCheck, balancing counts a broken body. A stream may end in silence. */
     bool breaks_body = exchange->response_begun && !cancelled &&
                        !(exchange->is_stream && attempt_reason(lost) == REASON_SERVER_TIMEOUT);
     const struct attempt_failure outcome = {.lost = lost,
                                             .blameless = failure.blameless && !breaks_body};
-    response_watch_end(&exchange->watch, attempt_watch_end(&outcome));
+    if (cancelled) { /* the client has given up */
+        response_watch_abandon(&exchange->watch, context.now_ms);
+    }
+    response_watch_end(&exchange->watch, attempt_outcome(&outcome, endpoint), context.now_ms);
     bool again = attempt_failed(&exchange->attempt, &context, &failure) == ATTEMPT_RETRY;
     detach(exchange);
     if (again) {
@@ -604,9 +612,10 @@ bool exchange_retry_status(struct exchange *exchange, uint16_t status)
 
 bool exchange_retry_in_panic(struct exchange *exchange, uint16_t status)
 {
-    return (endpoint_flags(exchange->endpoint) & ENDPOINT_DOWN) != 0 &&
-           backend_panics(exchange->backend) && exchange->backend->available != 0 &&
-           exchange->idempotent && status != 508 &&
+    struct verdict verdict = verdict_of(backend_endpoints(exchange->backend), exchange->endpoint,
+                                        worker_now(exchange->worker));
+    return verdict_has(verdict, VERDICT_BIT(DOWN)) && verdict_has(verdict, VERDICT_BIT(PANIC)) &&
+           exchange->backend->available != 0 && exchange->idempotent && status != 508 &&
            (exchange->attempt.retry_on & PROXY_RETRY_RESET) != 0 &&
            retry_response(exchange, status);
 }

@@ -275,7 +275,8 @@ struct subrequest *subrequest_adopt(struct exchange *parent, bool has_head)
         worker_deadline_set(parent->worker, &exchange->timer, parent->timer.deadline_ms);
     }
     parent->upstream = NULL;
-    response_watch_move(&exchange->watch, &parent->watch, &exchange->client_addr);
+    exchange->watch = parent->watch;
+    response_watch_cancel(&parent->watch);
     parent->slot_moved = true;
     endpoint_ref(parent->endpoint);
     upstream->ops->hold(upstream, false);

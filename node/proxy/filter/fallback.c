@@ -6,6 +6,7 @@
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/filter/headers.h"
+#include "node/proxy/route/verdict.h"
 
 struct fallback_state {
     struct request_copy *copy; /* as it was before the edits for the target */
@@ -36,12 +37,12 @@ static enum reason on_request(struct filter *filter)
 }
 
 /* An ejected endpoint counts as up, because only a request ends its ejection. */
-static bool has_endpoint_up(const struct backend *backend)
+static bool has_endpoint_up(const struct backend *backend, uint64_t now_ms)
 {
     const struct endpoint_set *set = backend_endpoints(backend);
     bool found = set->usable_count != 0 && !backend_panics(backend);
     for (uint32_t i = 0; i < set->usable_count && !found; i++) {
-        found = (endpoint_flags(set->entries[i].endpoint) & ENDPOINT_DOWN) == 0;
+        found = !verdict_has(verdict_of(set, set->entries[i].endpoint, now_ms), VERDICT_BIT(DOWN));
     }
     return found;
 }
@@ -50,9 +51,10 @@ static bool has_endpoint_up(const struct backend *backend)
 static enum reason on_forward(struct filter *filter)
 {
     struct exchange *exchange = filter->exchange;
+    uint64_t now_ms = worker_now(exchange->worker);
     exchange->skips_backend = !exchange->fell_back && backend_panics(exchange->backend) &&
-                              !has_endpoint_up(exchange->backend) &&
-                              has_endpoint_up(filter->config);
+                              !has_endpoint_up(exchange->backend, now_ms) &&
+                              has_endpoint_up(filter->config, now_ms);
     return REASON_NONE;
 }
 

@@ -69,13 +69,14 @@ enum reason attempt_reason(enum lost lost)
     return policies[lost].reason;
 }
 
-enum watch_end attempt_watch_end(const struct attempt_failure *failure)
+/* A failed connect has its own rule, but it also shows that an endpoint that is down cannot serve.
+ */
+enum outcome attempt_outcome(const struct attempt_failure *failure, const struct endpoint *endpoint)
 {
     const struct loss_policy *policy = &policies[failure->lost];
-    if (policy->local || failure->blameless) {
-        return WATCH_ABANDONED;
-    }
-    return policy->retry_on == PROXY_RETRY_CONNECT ? WATCH_UNREACHED : WATCH_FAILED;
+    bool is_skipped =
+        policy->retry_on == PROXY_RETRY_CONNECT && (endpoint_flags(endpoint) & ENDPOINT_OUT) == 0;
+    return policy->local || failure->blameless || is_skipped ? OUTCOME_NONE : OUTCOME_FAILURE;
 }
 
 static struct backend_slot *slot_of(const struct attempt_context *context)

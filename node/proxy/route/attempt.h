@@ -79,8 +79,9 @@ enum lost attempt_classify(int error);
 /* Returns the reason that a client would get for this failure. */
 enum reason attempt_reason(enum lost lost);
 
-/* How this failure counts for the endpoint's penalty. */
-enum watch_end attempt_watch_end(const struct attempt_failure *failure);
+/* How this failure counts for the load of its endpoint. */
+enum outcome attempt_outcome(const struct attempt_failure *failure,
+                             const struct endpoint *endpoint);
 
 /* Counts and logs a failure, updates the endpoint's health, and decides what happens next. */
 enum attempt_action attempt_failed(struct attempt *attempt, const struct attempt_context *context,

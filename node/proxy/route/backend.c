@@ -204,6 +204,21 @@ const struct set_entry *set_find_addr(const struct endpoint_set *set, const stru
                    sizeof(struct set_entry), compare_to_addr);
 }
 
+const struct set_entry *set_entry_at(const struct endpoint_set *set, uint32_t point)
+{
+    uint32_t low = 0;
+    uint32_t high = set->usable_count - 1;
+    while (low < high) {
+        uint32_t mid = low + (high - low) / 2;
+        if (set->entries[mid].weight_end > point) {
+            high = mid;
+        } else {
+            low = mid + 1;
+        }
+    }
+    return &set->entries[low];
+}
+
 /* The endpoint that has this address already, with a new reference, or a fresh one. */
 static struct endpoint *entry_endpoint(const struct endpoint_set *old,
                                        const struct proxy_endpoint *from, size_t slot_count)
@@ -399,7 +414,7 @@ static void set_policy(struct endpoint_set *set, const struct proxy_backend *pol
     struct proxy_passive *passive = &set->policy.passive;
     passive->window_ms = MAX(passive->window_ms, 1U);
     passive->eject_ms = MAX(passive->eject_ms, 1U);
-    set->has_penalties = policy->balance == BALANCE_RANDOM;
+    set->counts_debt = policy->balance == BALANCE_RANDOM;
     set->even = true;
     for (uint32_t i = 0; i < set->usable_count; i++) {
         set->even = set->even && set->entries[i].weight == set->entries[0].weight;

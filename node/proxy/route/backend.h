@@ -53,7 +53,7 @@ struct endpoint_set {
     uint32_t weight_total;       /* of the usable ones */
     bool even;                   /* the usable ones weigh the same */
     bool ordered;                /* the usable ones are backups, of which only one serves */
-    bool has_penalties;          /* the policy avoids sick endpoints; see penalty.h */
+    bool counts_debt;            /* the policy is the default one; see outcomes.h */
     struct set_entry entries[];
 };
 
@@ -125,6 +125,7 @@ struct backend {
     _Atomic uint32_t available; /* usable, neither down nor ejected; written under the lock */
     pthread_mutex_t lock;       /* a leaf: the queue, ejection, `panic` */
     struct queue queue;
+    _Atomic uint64_t trial_ms;      /* when panic mode last tried an endpoint that is down */
     struct counter ejections;       /* written under the lock */
     unsigned series_share;          /* enum series_share (catalog.h) */
     _Atomic bool touched;           /* it was asked for; else there is nothing to sum up */
@@ -166,6 +167,9 @@ void set_subset_free(struct endpoint_set *subset);
 /* O(log endpoints). NULL: the set has no such address. */
 const struct set_entry *set_find_addr(const struct endpoint_set *set, const struct addr *addr);
 
+/* The usable entry whose part of the total weight holds this point. O(log endpoints). */
+const struct set_entry *set_entry_at(const struct endpoint_set *set, uint32_t point);
+
 /* The endpoint that a token stands for, with its weight or without; NULL: none. */
 struct endpoint *set_find_token(const struct endpoint_set *set,
                                 const uint8_t token[PROXY_TOKEN_BYTES]);
@@ -180,6 +184,9 @@ bool backend_counts_failure(const struct backend *backend, unsigned kind);
 bool backend_counts_status(const struct backend *backend, uint16_t status, bool is_retried);
 /* Clear what is over; returns what holds. A worker, online. */
 uint32_t backend_check_flags(struct backend *backend, struct endpoint *endpoint, uint64_t now_ms);
+/* For an endpoint on probation: whether it still owes the response to its trial request. */
+bool backend_awaits_trial(const struct backend *backend, struct endpoint *endpoint,
+                          uint64_t now_ms);
 /* Control thread. */
 void backend_set_health(struct backend *backend, const struct addr *addr, enum proxy_health health,
                         uint64_t now_ms);

@@ -9,7 +9,7 @@
 #include "node/proxy/route/backend.h"
 
 #include "node/proxy/api/proxy_flows.h"
-#include "node/proxy/route/penalty.h"
+#include "node/proxy/route/outcomes.h"
 #include "node/proxy/route/queue.h"
 
 static bool is_out(const struct endpoint *endpoint)
@@ -95,18 +95,6 @@ bool backend_counts_status(const struct backend *backend, uint16_t status, bool 
     return is_listed && backend_counts_failure(backend, PROXY_RETRY_STATUS);
 }
 
-static uint64_t last_good_ms(const struct endpoint *endpoint)
-{
-    uint64_t good_ms = 0;
-    for (size_t i = 0; i < endpoint->slot_count; i++) {
-        const struct endpoint_slot *slot = endpoint_slot_peek(endpoint, i);
-        uint64_t one_ms =
-            slot != NULL ? atomic_load_explicit(&slot->good_ms, memory_order_relaxed) : 0;
-        good_ms = MAX(good_ms, one_ms);
-    }
-    return good_ms;
-}
-
 /* Failures of the sliding window, estimated from two fixed ones, with one more. */
 static uint64_t count_fault(struct endpoint_faults *faults, uint32_t window_ms, uint64_t now_ms)
 {
@@ -134,7 +122,7 @@ static bool has_failed_enough(const struct proxy_passive *passive, struct endpoi
     if (!passive->probation) {
         return count_fault(faults, passive->window_ms, now_ms) >= passive->failures;
     }
-    uint64_t good_ms = last_good_ms(endpoint);
+    uint64_t good_ms = endpoint_good_ms(endpoint);
     if (good_ms >= faults->window) {
         faults->now = 0;
     }
@@ -184,7 +172,7 @@ static bool may_eject(const struct endpoint_set *set, const struct endpoint *end
  * that another one in the same millisecond is noticed too. */
 static void reset_after_success(struct endpoint *endpoint)
 {
-    uint64_t good_ms = last_good_ms(endpoint);
+    uint64_t good_ms = endpoint_good_ms(endpoint);
     if (good_ms <= endpoint->faults.good_ms) {
         return;
     }
@@ -218,7 +206,7 @@ void backend_failed(struct backend *backend, struct endpoint *endpoint, uint64_t
                               eject_time(&endpoint->faults, passive, now_ms), memory_order_relaxed);
         (void)atomic_fetch_or_explicit(&endpoint->flags, ENDPOINT_EJECTED, memory_order_release);
         counter_add(&backend->ejections, 1);
-        penalty_note_health(endpoint, true);
+        outcomes_note_health(endpoint, true);
         recount_locked(backend);
     }
     (void)pthread_mutex_unlock(&backend->lock);
@@ -232,7 +220,7 @@ static void end_ejection(struct backend *backend, struct endpoint *endpoint, uin
                 (endpoint_flags(endpoint) & ENDPOINT_EJECTED) != 0;
     if (over) {
         endpoint_ramp(endpoint, now_ms);
-        penalty_note_health(endpoint, false);
+        outcomes_note_health(endpoint, false);
         if (backend_endpoints(backend)->policy.passive.probation) {
             (void)atomic_fetch_or(&endpoint->flags, ENDPOINT_ON_PROBATION);
         }
@@ -247,14 +235,14 @@ static void end_ejection(struct backend *backend, struct endpoint *endpoint, uin
 }
 
 /* An endpoint that still hangs must not collect requests until the first of them times out. */
-static bool awaits_trial(const struct backend *backend, struct endpoint *endpoint, uint64_t now_ms)
+bool backend_awaits_trial(const struct backend *backend, struct endpoint *endpoint, uint64_t now_ms)
 {
     uint64_t returned_ms = atomic_load(&endpoint->ejected_until_ms);
-    if (last_good_ms(endpoint) >= returned_ms) {
+    if (endpoint_good_ms(endpoint) >= returned_ms) {
         (void)atomic_fetch_and(&endpoint->flags, ~(uint32_t)ENDPOINT_ON_PROBATION);
         return false;
     }
-    uint64_t sent_ms = penalty_awaited_since(endpoint);
+    uint64_t sent_ms = outcomes_awaited_since(endpoint);
     return endpoint_load(endpoint) != 0 && sent_ms >= returned_ms &&
            now_ms < sent_ms + backend_endpoints(backend)->policy.passive.eject_ms;
 }
@@ -263,14 +251,11 @@ uint32_t backend_check_flags(struct backend *backend, struct endpoint *endpoint,
 {
     uint32_t flags = atomic_load_explicit(&endpoint->flags, memory_order_acquire);
     if ((flags & ENDPOINT_SKIPPED) != 0 && !endpoint_is_skipped(endpoint, now_ms)) {
-        endpoint_connected(endpoint);
+        endpoint_end_skip(endpoint);
     }
     if ((flags & ENDPOINT_EJECTED) != 0 &&
         atomic_load_explicit(&endpoint->ejected_until_ms, memory_order_relaxed) <= now_ms) {
         end_ejection(backend, endpoint, now_ms);
-    }
-    if ((flags & ENDPOINT_ON_PROBATION) != 0 && awaits_trial(backend, endpoint, now_ms)) {
-        return endpoint_flags(endpoint) | ENDPOINT_SKIPPED;
     }
     return endpoint_flags(endpoint);
 }
@@ -299,7 +284,7 @@ void backend_set_health(struct backend *backend, const struct addr *addr, enum p
     if (!down) {
         endpoint_ramp(endpoint, now_ms);
     }
-    penalty_note_health(endpoint, down);
+    outcomes_note_health(endpoint, down);
     /* No recount: all endpoints of a large backend may change within one probe interval. */
     (void)pthread_mutex_lock(&backend->lock);
     bool was_out = is_out(endpoint);
@@ -318,15 +303,11 @@ uint64_t backend_good_ms(const struct proxy *proxy, const struct backend *backen
 {
     (void)proxy;
     const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
-    return entry != NULL ? last_good_ms(entry->endpoint) : 0;
+    return entry != NULL ? endpoint_good_ms(entry->endpoint) : 0;
 }
 
 uint64_t backend_connect_failed_ms(const struct backend *backend, const struct addr *addr)
 {
     const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
-    if (entry == NULL) {
-        return 0;
-    }
-    uint64_t until_ms = atomic_load_explicit(&entry->endpoint->skip_until_ms, memory_order_relaxed);
-    return until_ms - MIN(until_ms, (uint64_t)ENDPOINT_SKIP_MS);
+    return entry != NULL ? endpoint_connect_failed_ms(entry->endpoint) : 0;
 }

@@ -4,7 +4,8 @@
 #include "node/proxy/route/balance.h"
 
 #include "node/base/hash.h"
-#include "node/proxy/route/penalty.h"
+#include "node/proxy/route/outcomes.h"
+#include "node/proxy/route/verdict.h"
 
 #include <math.h>
 
@@ -85,7 +86,6 @@ const struct set_entry *balance_by_hash(const struct endpoint_set *set,
 enum {
     SCAN_ALL_MAX = 256, /* least connections above it: the best of SAMPLE draws */
     SAMPLE = 64,
-    DRAWS_MAX = 16, /* random: redraws before the set is scanned */
 };
 
 static bool was_tried(const struct balance_ask *ask, const struct endpoint *endpoint)
@@ -116,72 +116,61 @@ static bool is_awaited(const struct endpoint_set *set, struct endpoint *endpoint
                        const struct balance_ask *ask)
 {
     return set->policy.waits_for_restart && !was_tried(ask, endpoint) &&
-           (endpoint_flags(endpoint) & (ENDPOINT_OUT | ENDPOINT_REMOVED)) == 0;
+           verdict_allows(verdict_of(set, endpoint, ask->now_ms),
+                          VERDICTS_HEALTHY | VERDICTS_BRIEF);
 }
 
-/* Something is known of it: what is over is cleared on the way. */
-static uint32_t share_of_flagged(const struct endpoint_set *set, struct endpoint *endpoint,
-                                 uint64_t now_ms)
+/* The reasons with which an endpoint of this set counts as available. */
+static uint32_t available_with(const struct endpoint_set *set)
 {
-    uint32_t flags = backend_check_flags(set->backend, endpoint, now_ms);
-    uint32_t bars = (pins_requests(set) ? 0 : ENDPOINT_SKIPPED) |
-                    (backend_panics(set->backend) ? 0 : ENDPOINT_OUT);
-    if ((flags & bars) != 0) {
+    return VERDICTS_AVAILABLE | (pins_requests(set) ? VERDICTS_BRIEF : 0);
+}
+
+/* A worker may still read a set that has just been replaced, so a removed endpoint is accepted. */
+static __attribute__((noinline)) uint32_t share_despite(const struct endpoint_set *set,
+                                                        const struct balance_ask *ask,
+                                                        const struct endpoint *endpoint,
+                                                        struct verdict verdict)
+{
+    uint32_t busy = VERDICT_BIT(FULL) | VERDICT_BIT(AVOIDED);
+    if (!verdict_allows(verdict, (available_with(set) | VERDICT_BIT(DRAINING)) & ~busy)) {
         return 0;
     }
-    return (flags & ENDPOINT_RAMPING) == 0
-               ? (uint32_t)ENDPOINT_SHARE_FULL
-               : endpoint_share(endpoint, set->policy.slow_start_ms, now_ms);
-}
-
-static enum penalty penalty_for(const struct endpoint_set *set, const struct balance_ask *ask,
-                                struct endpoint *endpoint)
-{
-    if ((endpoint_flags(endpoint) & ENDPOINT_AILING) == 0 ||
-        (pins_requests(set) && (endpoint_flags(endpoint) & ENDPOINT_OUT) == 0)) {
-        return PENALTY_NONE;
-    }
-    return penalty_of(set->backend, endpoint, ask->client, ask->now_ms);
-}
-
-static __attribute__((noinline)) uint32_t share_after_penalty(const struct endpoint_set *set,
-                                                              const struct balance_ask *ask,
-                                                              struct endpoint *endpoint)
-{
-    uint32_t share = share_of_flagged(set, endpoint, ask->now_ms);
-    /* After a failure at one endpoint that is down, a request does not risk another. */
-    const struct endpoint *failed = ask->tried_count != 0 ? ask->tried[ask->tried_count - 1] : NULL;
-    if (failed != NULL &&
-        (endpoint_flags(failed) & endpoint_flags(endpoint) & ENDPOINT_DOWN) != 0 &&
-        set->backend->available != 0) {
-        return 0;
-    }
-    return share != 0 && penalty_for(set, ask, endpoint) == PENALTY_NONE ? share : 0;
+    bool is_in_scope =
+        ask->scope == BALANCE_ALL || !verdict_has(verdict, VERDICTS_OUT) ||
+        (ask->scope == BALANCE_SERVING && outcomes_show_service(endpoint, ask->now_ms));
+    return is_in_scope ? verdict.share : 0;
 }
 
 uint32_t balance_healthy_share(const struct endpoint_set *set, struct endpoint *endpoint,
                                uint64_t now_ms)
 {
-    return share_after_penalty(set, &(const struct balance_ask){.now_ms = now_ms}, endpoint);
+    struct verdict verdict = verdict_of(set, endpoint, now_ms);
+    return verdict_allows(verdict, available_with(set) | VERDICT_BIT(DRAINING)) ? verdict.share : 0;
 }
 
 uint32_t balance_share(const struct endpoint_set *set, const struct balance_ask *ask,
                        struct endpoint *endpoint)
 {
-    if (was_tried(ask, endpoint) ||
-        endpoint_is_full(endpoint, set->policy.connections_per_endpoint_max)) {
+    if (was_tried(ask, endpoint)) {
         return 0;
     }
-    return LIKELY(endpoint_flags(endpoint) == 0) ? (uint32_t)ENDPOINT_SHARE_FULL
-                                                 : share_after_penalty(set, ask, endpoint);
+    struct verdict verdict = verdict_of(set, endpoint, ask->now_ms);
+    return LIKELY(verdict.reasons == 0) ? verdict.share
+                                        : share_despite(set, ask, endpoint, verdict);
 }
 
 static bool is_available(const struct endpoint_set *set, struct endpoint *endpoint,
                          const struct balance_ask *ask)
 {
-    uint32_t flags = endpoint_flags(endpoint);
-    return !was_tried(ask, endpoint) && (flags & ENDPOINT_REMOVED) == 0 &&
-           (flags == 0 || share_of_flagged(set, endpoint, ask->now_ms) != 0);
+    return !was_tried(ask, endpoint) &&
+           verdict_allows(verdict_of(set, endpoint, ask->now_ms), available_with(set));
+}
+
+/* Whether a request may go to the endpoint if nothing else is left. */
+static bool is_last_resort(struct verdict verdict)
+{
+    return verdict_allows(verdict, ~VERDICT_BIT(DOWN));
 }
 
 static bool any_available(const struct endpoint_set *set, const struct balance_ask *ask)
@@ -202,9 +191,9 @@ const struct set_entry *balance_first(const struct endpoint_set *set, const stru
         bool better = best == NULL || entry->weight > best->weight ||
                       (entry->weight == best->weight &&
                        addr_compare(&entry->endpoint->addr, &best->endpoint->addr) < 0);
-        bool keeps_turn =
-            set->policy.backup_only_when_down &&
-            (endpoint_flags(entry->endpoint) & (ENDPOINT_DOWN | ENDPOINT_REMOVED)) == 0;
+        bool keeps_turn = set->policy.backup_only_when_down &&
+                          !verdict_has(verdict_of(set, entry->endpoint, ask->now_ms),
+                                       VERDICT_BIT(DOWN) | VERDICT_BIT(DRAINING));
         if (better && (keeps_turn || is_available(set, entry->endpoint, ask))) {
             best = entry;
         }
@@ -215,8 +204,9 @@ const struct set_entry *balance_first(const struct endpoint_set *set, const stru
 static bool needs_backups(const struct endpoint_set *set, const struct balance_ask *ask)
 {
     for (uint32_t i = 0; set->policy.backup_only_when_down && i < set->usable_count; i++) {
-        const struct endpoint *endpoint = set->entries[i].endpoint;
-        if ((endpoint_flags(endpoint) & ENDPOINT_DOWN) == 0 || atomic_load(&endpoint->is_pending)) {
+        struct endpoint *endpoint = set->entries[i].endpoint;
+        if (!verdict_has(verdict_of(set, endpoint, ask->now_ms), VERDICT_BIT(DOWN)) ||
+            atomic_load(&endpoint->is_pending)) {
             return false;
         }
     }
@@ -255,9 +245,8 @@ const struct endpoint_set *balance_tier(const struct endpoint_set *set,
     }
     /* What remains are endpoints that failed recently; see scan_desperate. */
     for (uint32_t i = 0; i < set->usable_count; i++) {
-        const struct endpoint *endpoint = set->entries[i].endpoint;
-        if (!was_tried(ask, endpoint) &&
-            ((endpoint_flags(endpoint) & ENDPOINT_DOWN) == 0 || backend_panics(set->backend))) {
+        struct endpoint *endpoint = set->entries[i].endpoint;
+        if (!was_tried(ask, endpoint) && is_last_resort(verdict_of(set, endpoint, ask->now_ms))) {
             return set;
         }
     }
@@ -273,8 +262,8 @@ bool balance_has_available(const struct endpoint_set *set, uint64_t now_ms)
 bool balance_can_hold(const struct endpoint_set *set, struct endpoint *endpoint,
                       const struct balance_ask *ask)
 {
-    if ((endpoint_flags(endpoint) & ENDPOINT_OUT) != 0 &&
-        penalty_for(set, ask, endpoint) > PENALTY_SLOW) {
+    if (verdict_has(verdict_of(set, endpoint, ask->now_ms), VERDICT_BIT(PANIC)) &&
+        set->backend->available != 0 && !outcomes_show_service(endpoint, ask->now_ms)) {
         return false;
     }
     const struct set_entry *entry =
@@ -283,54 +272,21 @@ bool balance_can_hold(const struct endpoint_set *set, struct endpoint *endpoint,
            (entry == NULL || !entry->standby || needs_backups(set, ask));
 }
 
-/* One that might be picked, with what it weighs now. */
+/* The least loaded endpoint so far. */
 struct candidate {
     const struct set_entry *entry; /* NULL: none yet */
-    uint64_t weight;               /* times its share */
+    double load;                   /* with one more request, over its weight and share */
 };
 
-static struct candidate candidate(const struct set_entry *entry, uint32_t share)
+static void take_if_better(struct candidate *best, const struct endpoint_set *set,
+                           const struct set_entry *entry, uint32_t share, uint64_t now_ms)
 {
-    return (struct candidate){.entry = entry, .weight = (uint64_t)entry->weight * share};
-}
-
-/* Would one more request weigh less on a than on b? (load + 1) / weight, without the division. */
-static bool is_less_loaded(const struct candidate *a, const struct candidate *b)
-{
-    return ((uint64_t)endpoint_load(a->entry->endpoint) + 1) * b->weight <
-           ((uint64_t)endpoint_load(b->entry->endpoint) + 1) * a->weight;
-}
-
-static void take_if_better(struct candidate *best, const struct set_entry *entry, uint32_t share)
-{
-    struct candidate other = candidate(entry, share);
-    if (best->entry == NULL || is_less_loaded(&other, best)) {
-        *best = other;
+    double load = set->counts_debt ? outcomes_load(entry->endpoint, now_ms)
+                                   : (double)endpoint_load(entry->endpoint);
+    load = (load + 1) / ((double)entry->weight * share);
+    if (best->entry == NULL || load < best->load) {
+        *best = (struct candidate){entry, load};
     }
-}
-
-/* The entry whose share of the total weight holds a random point. */
-static const struct set_entry *draw(const struct endpoint_set *set, struct rng *rng)
-{
-    uint32_t point = (uint32_t)rng_below(rng, set->weight_total);
-    uint32_t low = 0;
-    uint32_t high = set->usable_count - 1;
-    while (low < high) {
-        uint32_t mid = low + (high - low) / 2;
-        if (set->entries[mid].weight_end > point) {
-            high = mid;
-        } else {
-            low = mid + 1;
-        }
-    }
-    return &set->entries[low];
-}
-
-/* In its slow start it is left out now and then. */
-static bool takes_part(const struct balance_ask *ask, uint32_t share)
-{
-    return share == ENDPOINT_SHARE_FULL ||
-           (share != 0 && rng_below(ask->rng, ENDPOINT_SHARE_FULL) < share);
 }
 
 /* The least loaded of all that are fit; a random start breaks ties evenly. */
@@ -342,91 +298,38 @@ static const struct set_entry *scan(const struct endpoint_set *set, const struct
         uint32_t at = start + i < set->usable_count ? start + i : start + i - set->usable_count;
         uint32_t share = balance_share(set, ask, set->entries[at].endpoint);
         if (share != 0) {
-            take_if_better(&best, &set->entries[at], share);
+            take_if_better(&best, set, &set->entries[at], share, ask->now_ms);
         }
     }
     return best.entry;
 }
 
 /* Nothing is fit: is that because of limits? If not, what failed a moment ago or is ejected may
- * still work. A slow endpoint is better than the queue, but one that fails or hangs is not. */
+ * still work. The queue is better than an endpoint whose debt fills its limit. */
 static const struct set_entry *scan_desperate(const struct endpoint_set *set,
                                               const struct balance_ask *ask, bool *ret_full)
 {
-    uint32_t limit = set->policy.connections_per_endpoint_max;
-    bool panic = backend_panics(set->backend);
-    struct candidate slow = {0};
-    struct candidate sick = {0};
-    struct candidate best = {0};
+    struct candidate healthy = {0};
+    struct candidate other = {0};
     for (uint32_t i = 0; i < set->usable_count; i++) {
-        struct endpoint *endpoint = set->entries[i].endpoint;
-        uint32_t flags = endpoint_flags(endpoint);
-        if (was_tried(ask, endpoint) || ((flags & ENDPOINT_DOWN) != 0 && !panic)) {
+        const struct set_entry *entry = &set->entries[i];
+        struct verdict verdict = verdict_of(set, entry->endpoint, ask->now_ms);
+        if (was_tried(ask, entry->endpoint) || !is_last_resort(verdict)) {
             continue;
         }
-        if (endpoint_is_full(endpoint, limit)) {
-            *ret_full = *ret_full || (flags & (ENDPOINT_SKIPPED | ENDPOINT_EJECTED)) == 0 || panic;
-            continue;
-        }
-        enum penalty penalty = penalty_for(set, ask, endpoint);
-        if (penalty != PENALTY_NONE && (flags & (ENDPOINT_SKIPPED | ENDPOINT_OUT)) == 0) {
-            take_if_better(penalty == PENALTY_SLOW ? &slow : &sick, &set->entries[i],
-                           ENDPOINT_SHARE_FULL);
-        } else if (best.entry == NULL || set->policy.balance != BALANCE_FIRST) {
-            take_if_better(&best, &set->entries[i], ENDPOINT_SHARE_FULL);
+        if (verdict_has(verdict, VERDICT_BIT(FULL))) {
+            *ret_full |= backend_panics(set->backend) ||
+                         !verdict_has(verdict, VERDICT_BIT(CONNECT_FAILED) | VERDICT_BIT(EJECTED));
+        } else if (verdict_allows(verdict, VERDICTS_HEALTHY)) {
+            take_if_better(&healthy, set, entry, ENDPOINT_SHARE_FULL, ask->now_ms);
+        } else if (other.entry == NULL || set->policy.balance != BALANCE_FIRST) {
+            take_if_better(&other, set, entry, ENDPOINT_SHARE_FULL, ask->now_ms);
         }
     }
-    if (slow.entry != NULL || *ret_full) {
-        *ret_full = slow.entry == NULL;
-        return slow.entry;
+    if (*ret_full) {
+        return NULL;
     }
-    return sick.entry != NULL ? sick.entry : best.entry;
-}
-
-/* An endpoint that was drawn twice would get the request however many it has left unanswered, so
- * it is compared with another. With unequal weights, that would favor the light ones. */
-static const struct set_entry *challenge(const struct endpoint_set *set,
-                                         const struct balance_ask *ask,
-                                         const struct set_entry *entry)
-{
-    uint32_t load = endpoint_load(entry->endpoint);
-    if (load == 0 || !set->even || set->usable_count < 2 ||
-        !penalty_is_awaited(entry->endpoint, ask->now_ms)) {
-        return entry;
-    }
-    const struct set_entry *rival = &set->entries[rng_below(ask->rng, set->usable_count - 1)];
-    rival += rival >= entry;
-    bool is_better = endpoint_load(rival->endpoint) < load &&
-                     balance_share(set, ask, rival->endpoint) == ENDPOINT_SHARE_FULL;
-    return is_better ? rival : entry;
-}
-
-static const struct set_entry *pick_random(const struct endpoint_set *set,
-                                           const struct balance_ask *ask)
-{
-    struct candidate first = {0};
-    for (int i = 0; i < DRAWS_MAX; i++) {
-        const struct set_entry *entry = draw(set, ask->rng);
-        uint32_t share = balance_share(set, ask, entry->endpoint);
-        if (!takes_part(ask, share)) {
-            if (i == 0 && !ask->is_probe &&
-                (endpoint_flags(entry->endpoint) & ENDPOINT_AILING) != 0) {
-                penalty_note_avoided(entry->endpoint, entry->weight, set->weight_total);
-            }
-            continue;
-        }
-        if (first.entry == entry) {
-            return challenge(set, ask, entry);
-        }
-        if (first.entry != NULL) {
-            /* The draws are weighted already, so the first wins a tie, also between idle ones. */
-            uint64_t first_load =
-                endpoint_load(first.entry->endpoint) * candidate(entry, share).weight;
-            return endpoint_load(entry->endpoint) * first.weight < first_load ? entry : first.entry;
-        }
-        first = candidate(entry, share);
-    }
-    return first.entry;
+    return healthy.entry != NULL ? healthy.entry : other.entry;
 }
 
 static const struct set_entry *pick_least(const struct endpoint_set *set,
@@ -437,10 +340,10 @@ static const struct set_entry *pick_least(const struct endpoint_set *set,
     }
     struct candidate best = {0};
     for (int i = 0; i < SAMPLE; i++) {
-        const struct set_entry *entry = draw(set, ask->rng);
+        const struct set_entry *entry = balance_draw(set, ask->rng);
         uint32_t share = balance_share(set, ask, entry->endpoint);
         if (share != 0) {
-            take_if_better(&best, entry, share);
+            take_if_better(&best, set, entry, share, ask->now_ms);
         }
     }
     return best.entry;
@@ -452,48 +355,43 @@ static const struct set_entry *pick_turn(const struct endpoint_set *set,
     for (uint32_t i = 0; i < set->schedule_len; i++) {
         uint64_t turn = (*ask->turn)++;
         const struct set_entry *entry = &set->entries[set->schedule[turn % set->schedule_len]];
-        if (takes_part(ask, balance_share(set, ask, entry->endpoint))) {
+        if (balance_takes_part(ask, balance_share(set, ask, entry->endpoint))) {
             return entry;
         }
     }
     return NULL;
 }
 
-/* In panic mode, the first endpoint must not keep all traffic while it is down. */
 static const struct set_entry *pick_in_order(const struct endpoint_set *set,
                                              const struct balance_ask *ask)
 {
     const struct set_entry *ramping = NULL;
-    const struct set_entry *out = NULL;
     for (uint32_t i = 0; i < set->usable_count; i++) {
         const struct set_entry *entry = &set->entries[i];
         uint32_t share = balance_share(set, ask, entry->endpoint);
-        if (share == 0) {
-            continue;
-        }
-        if ((endpoint_flags(entry->endpoint) & ENDPOINT_OUT) != 0) {
-            out = out != NULL ? out : entry;
-        } else if (ask->rng == NULL || takes_part(ask, share)) {
+        if (share != 0 && (ask->rng == NULL || balance_takes_part(ask, share))) {
             return entry;
-        } else if (ramping == NULL) {
+        }
+        if (share != 0 && ramping == NULL) {
             ramping = entry;
         }
     }
-    return ramping != NULL ? ramping : out;
+    return ramping;
 }
 
 static const struct set_entry *(*const policies[])(const struct endpoint_set *,
                                                    const struct balance_ask *) = {
-    [BALANCE_RANDOM] = pick_random,    [BALANCE_LEAST_CONN] = pick_least,
-    [BALANCE_ROUND_ROBIN] = pick_turn, [BALANCE_HASH] = balance_by_hash,
-    [BALANCE_FIRST] = pick_in_order,   [BALANCE_ZONE] = balance_by_zone,
+    [BALANCE_RANDOM] = balance_by_default, [BALANCE_LEAST_CONN] = pick_least,
+    [BALANCE_ROUND_ROBIN] = pick_turn,     [BALANCE_HASH] = balance_by_hash,
+    [BALANCE_FIRST] = pick_in_order,       [BALANCE_ZONE] = balance_by_zone,
 };
 
 const struct set_entry *balance_within(const struct endpoint_set *set, enum balance balance,
                                        const struct balance_ask *ask)
 {
     const struct set_entry *entry = policies[balance](set, ask);
-    return entry != NULL ? entry : scan(set, ask);
+    bool has_seen_all = balance == BALANCE_HASH || balance == BALANCE_FIRST;
+    return entry != NULL || has_seen_all ? entry : scan(set, ask);
 }
 
 struct endpoint *balance_pick(const struct endpoint_set *set, const struct balance_ask *ask,
@@ -518,11 +416,9 @@ struct endpoint *balance_pick(const struct endpoint_set *set, const struct balan
         *ret_full = endpoint_is_full(entry->endpoint, set->policy.connections_per_endpoint_max);
         return *ret_full ? NULL : entry->endpoint;
     }
-    entry = policies[set->policy.balance](set, ask);
-    if (entry == NULL && set->policy.balance != BALANCE_HASH &&
-        set->policy.balance != BALANCE_FIRST) {
-        entry = scan(set, ask);
-    }
+    entry = UNLIKELY(backend_panics(set->backend)) && set->backend->available != 0
+                ? balance_in_panic(set, ask)
+                : balance_within(set, set->policy.balance, ask);
     if (entry == NULL) {
         entry = scan_desperate(set, ask, ret_full);
     }

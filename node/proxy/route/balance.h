@@ -1,11 +1,10 @@
 /*
  * Which endpoint of a set gets the next request.
  *
- * Load is the shared count of exchanges in flight, divided by weight. Never given: an endpoint that
- * this request tried, one that is full, and one that active checks found down (unless so few are up
- * that all are used). One that refused a connection a moment ago or is ejected only when nothing
- * else is left, and likewise one with a penalty (penalty.h). One in its slow start gets the part of
- * its share that it has reached.
+ * Load is the shared count of exchanges in flight, divided by weight. A request never gets an
+ * endpoint that it has tried, and otherwise the verdict (verdict.h) decides. An endpoint that
+ * refused a connection a moment ago or is ejected is used only when nothing else is left. One in
+ * its slow start gets the part of its share that it has reached.
  *
  * Hashing is weighted rendezvous: the endpoint with the highest score for the key, so that one that
  * leaves gives away its own keys and no others, and every node agrees. When it cannot serve, the
@@ -18,6 +17,13 @@
 #include "node/proxy/route/backend.h"
 #include "node/proxy/route/proxy_zones.h"
 
+/* Which endpoints take part in panic mode. */
+enum balance_scope {
+    BALANCE_ALL = 0,
+    BALANCE_SERVING, /* those that are up, and those that serve all the same */
+    BALANCE_UP,
+};
+
 struct balance_ask {
     struct rng *rng; /* BALANCE_FIRST accepts NULL, and then ignores slow starts */
     uint64_t *turn;  /* round robin position of this worker */
@@ -25,8 +31,8 @@ struct balance_ask {
     uint64_t hash; /* BALANCE_HASH: of the key */
     struct endpoint *const *tried;
     size_t tried_count;
-    const struct addr *client; /* NULL: only the penalties for all clients apply */
-    bool is_probe;             /* no request follows, so the pick does not count as load */
+    enum balance_scope scope;
+    bool is_probe; /* no request follows, so the pick does not count as load */
 };
 
 /* NULL: the set has none that can be given now; *ret_full: but it would have, were they not full.
@@ -60,13 +66,39 @@ uint32_t balance_share(const struct endpoint_set *set, const struct balance_ask 
 uint32_t balance_healthy_share(const struct endpoint_set *set, struct endpoint *endpoint,
                                uint64_t now_ms);
 
-/* Picks by random, least connections or round robin. NULL: no endpoint is fit. */
+/* In its slow start, an endpoint is left out now and then. */
+static inline bool balance_takes_part(const struct balance_ask *ask, uint32_t share)
+{
+    return share == ENDPOINT_SHARE_FULL ||
+           (share != 0 && rng_below(ask->rng, ENDPOINT_SHARE_FULL) < share);
+}
+
+/* Draws a usable entry by weight. */
+static inline const struct set_entry *balance_draw(const struct endpoint_set *set, struct rng *rng)
+{
+    return set_entry_at(set, (uint32_t)rng_below(rng, set->weight_total));
+}
+
+/* Picks by one policy. NULL: no endpoint is fit. */
 const struct set_entry *balance_within(const struct endpoint_set *set, enum balance balance,
                                        const struct balance_ask *ask);
 
 /* balance.c: the fit one with the highest score; NULL: none. */
 const struct set_entry *balance_by_hash(const struct endpoint_set *set,
                                         const struct balance_ask *ask);
+
+/* balance_rival.c: round robin, in which a less loaded rival may take the turn. */
+const struct set_entry *balance_by_default(const struct endpoint_set *set,
+                                           const struct balance_ask *ask);
+
+/* Lets an endpoint of any zone take the request if `entry` is failing. `entry` may be NULL. */
+const struct set_entry *balance_across_zones(const struct endpoint_set *set,
+                                             const struct balance_ask *ask,
+                                             const struct set_entry *entry);
+
+/* For panic mode while some endpoint is up. NULL: no endpoint that serves is fit. */
+const struct set_entry *balance_in_panic(const struct endpoint_set *set,
+                                         const struct balance_ask *ask);
 
 /*
  * Balancing for prefer_zone: a request first gets a zone, and then an endpoint of that zone by the

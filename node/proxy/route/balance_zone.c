@@ -381,5 +381,5 @@ const struct set_entry *balance_by_zone(const struct endpoint_set *set,
     const struct zone_group *local = LOAD(zones->local);
     bool stays = local != NULL && rng_below(ask->rng, WHOLE) < LOAD(zones->local_fraction);
     const struct set_entry *entry = stays ? balance_within(local->set, zones->balance, ask) : NULL;
-    return entry != NULL ? entry : pick_remote(zones, ask);
+    return balance_across_zones(set, ask, entry != NULL ? entry : pick_remote(zones, ask));
 }

@@ -15,8 +15,10 @@
  */
 #include "node/base/mem.h"
 #include "node/base/series_limit.h"
+#include "node/base/timesrc.h"
 #include "node/proxy/base/stats.h"
 #include "node/proxy/route/catalog.h"
+#include "node/proxy/route/verdict.h"
 
 #include <utlist.h>
 
@@ -497,6 +499,7 @@ enum endpoint_part {
     ENDPOINT_CONNECT_FAILURES,
     ENDPOINT_IN_FLIGHT,
     ENDPOINT_UP,
+    ENDPOINT_VERDICT,
     ENDPOINT_PARTS
 };
 
@@ -540,7 +543,14 @@ static void put_endpoints(const struct backend *backend, enum endpoint_part part
         buf_reset(label);
         text_label(label, "backend", backend->name);
         text_label(label, "endpoint", set->entries[i].endpoint->text);
-        put_endpoint(set->entries[i].endpoint, part, metric, label, out);
+        if (part == ENDPOINT_VERDICT) {
+            enum verdict_reason reason =
+                verdict_report(set, &set->entries[i], time_mono_ms()).reason;
+            text_label(label, "reason", verdict_reason_name(reason));
+            text_series(out, metric, label, "", 1);
+        } else {
+            put_endpoint(set->entries[i].endpoint, part, metric, label, out);
+        }
     }
 }
 
@@ -560,6 +570,8 @@ static size_t format_endpoints(const struct catalog *catalog, struct buf *out)
                                 "Requests and TCP connections in progress"},
         [ENDPOINT_UP] = {"skein_endpoint_up", "gauge",
                          "0 if the endpoint fails health checks or is ejected, otherwise 1"},
+        [ENDPOINT_VERDICT] = {"skein_endpoint_verdict", "gauge",
+                              "1, with this node's verdict on the endpoint as the reason"},
     };
     struct buf label;
     buf_init(&label, 8192);

@@ -58,8 +58,20 @@ void endpoint_unref(struct endpoint *endpoint)
         mem_free(slot);
     }
     mem_free(endpoint->lease);
-    mem_free(endpoint->record);
+    mem_free(endpoint->outcomes);
     mem_free(endpoint);
+}
+
+uint64_t endpoint_good_ms(const struct endpoint *endpoint)
+{
+    uint64_t good_ms = 0;
+    for (size_t i = 0; i < endpoint->slot_count; i++) {
+        const struct endpoint_slot *slot = endpoint_slot_peek(endpoint, i);
+        uint64_t one_ms =
+            slot != NULL ? atomic_load_explicit(&slot->good_ms, memory_order_relaxed) : 0;
+        good_ms = MAX(good_ms, one_ms);
+    }
+    return good_ms;
 }
 
 void endpoint_begin(struct endpoint *endpoint)
@@ -112,12 +124,21 @@ void endpoint_connect_failed(struct endpoint *endpoint, uint64_t now_ms)
     (void)atomic_fetch_add_explicit(&endpoint->connect_failures, 1, memory_order_relaxed);
     atomic_store_explicit(&endpoint->skip_until_ms, now_ms + ENDPOINT_SKIP_MS,
                           memory_order_relaxed);
+    atomic_store_explicit(&endpoint->is_unreached, true, memory_order_relaxed);
     set_flag(endpoint, ENDPOINT_SKIPPED);
+}
+
+void endpoint_end_skip(struct endpoint *endpoint)
+{
+    clear_flag(endpoint, ENDPOINT_SKIPPED);
 }
 
 void endpoint_connected(struct endpoint *endpoint)
 {
-    clear_flag(endpoint, ENDPOINT_SKIPPED);
+    if (atomic_load_explicit(&endpoint->is_unreached, memory_order_relaxed)) {
+        atomic_store_explicit(&endpoint->is_unreached, false, memory_order_relaxed);
+    }
+    endpoint_end_skip(endpoint);
 }
 
 /* An eighth of the new one: a few connects forget an outlier. Lost updates do not matter. */

@@ -14,7 +14,6 @@
  *   EJECTED   passive checks (backend_live.c)    time
  *   DOWN      active checks (backend_health)     the same
  *   RAMPING   being new, or back from the above  time
- *   AILING    a bad outcome (penalty.h)          a good one
  *   REMOVED   leaving the configuration          nobody: an address that returns is a new endpoint
  *
  * Thread: any; slot i belongs to worker i.
@@ -27,7 +26,7 @@
 #include "node/proxy/base/qsbr.h"
 #include "node/proxy/base/stats.h"
 
-struct endpoint_record;
+struct outcomes;
 struct shared_slots;
 struct upstream;
 struct utls;
@@ -62,8 +61,7 @@ enum endpoint_flag {
     ENDPOINT_DOWN = 4,
     ENDPOINT_RAMPING = 8,
     ENDPOINT_REMOVED = 16,
-    ENDPOINT_AILING = 32,
-    ENDPOINT_ON_PROBATION = 64, /* it has served nothing since its ejection ended */
+    ENDPOINT_ON_PROBATION = 32, /* it has served nothing since its ejection ended */
     ENDPOINT_OUT = ENDPOINT_EJECTED | ENDPOINT_DOWN,
 };
 
@@ -91,16 +89,22 @@ struct endpoint_lease {
     struct shared_slots *slots;
 };
 
+/* The recent turns of the default policy, which decay; see verdict.c. */
+struct endpoint_turns {
+    _Atomic int32_t all;
+    _Atomic int32_t lost; /* to rivals, less those that it has taken from others */
+    _Atomic uint32_t period;
+};
+
 struct endpoint {
     /* Workers write the first cache line. */
     _Alignas(CACHE_LINE) _Atomic uint32_t in_flight; /* exchanges, of all workers */
     _Atomic uint32_t flags;                          /* enum endpoint_flag */
     _Atomic uint32_t waiting;                        /* who want this one only (queue.h) */
     _Atomic uint32_t connect_us;                     /* smoothed; 0: not known */
-    _Atomic uint64_t connect_failures;
     _Atomic uint64_t skip_until_ms;
     _Atomic uint64_t ejected_until_ms;
-    _Atomic uint64_t ramp_from_ms;
+    struct endpoint_turns turns;
     struct refcnt refs;
     _Atomic uint32_t offered;               /* free slots for which a waiter has been called */
     _Atomic(struct endpoint_lease *) lease; /* NULL unless its limit is or was shared */
@@ -109,9 +113,12 @@ struct endpoint {
     uint32_t slot_count;
     char text[ADDR_TEXT_MAX];
     struct endpoint_faults faults;
+    _Atomic uint64_t connect_failures;
+    _Atomic uint64_t ramp_from_ms;
     _Atomic bool gone;
-    _Atomic bool is_pending;  /* ENDPOINT_DOWN is no verdict, but comes from startDown */
-    _Atomic uint8_t locality; /* enum proxy_locality */
+    _Atomic bool is_unreached; /* its latest connect failed */
+    _Atomic bool is_pending;   /* ENDPOINT_DOWN is no verdict, but comes from startDown */
+    _Atomic uint8_t locality;  /* enum proxy_locality */
     /* As the backend says; written by the control thread. */
     _Atomic uint32_t idle_max;     /* PROXY_POOL_DEFAULT: the default's */
     _Atomic uint32_t idle_ms;      /* 0: learned */
@@ -120,8 +127,8 @@ struct endpoint {
     _Atomic uint32_t token_tail;   /* which is issued again */
     uint64_t identity;             /* of its address: the same on every node */
     _Atomic uint64_t added_in;     /* the last generation that added or enabled it */
-    _Atomic(struct endpoint_record *) record; /* penalty.c; NULL until a request is watched */
-    _Atomic(struct endpoint_slot *) slots[];  /* by worker; see endpoint_slot */
+    _Atomic(struct outcomes *) outcomes;     /* see outcomes.h */
+    _Atomic(struct endpoint_slot *) slots[]; /* by worker; see endpoint_slot */
 };
 
 /* One reference, the caller's. */
@@ -168,6 +175,16 @@ static inline void endpoint_note_good(struct endpoint *endpoint, size_t idx, uin
     atomic_store_explicit(&endpoint_slot(endpoint, idx)->good_ms, now_ms, memory_order_relaxed);
 }
 
+/* The latest time of endpoint_note_good on any worker, or 0. */
+uint64_t endpoint_good_ms(const struct endpoint *endpoint);
+
+/* When a connect last failed, or 0. */
+static inline uint64_t endpoint_connect_failed_ms(const struct endpoint *endpoint)
+{
+    uint64_t until_ms = atomic_load_explicit(&endpoint->skip_until_ms, memory_order_relaxed);
+    return until_ms - MIN(until_ms, (uint64_t)ENDPOINT_SKIP_MS);
+}
+
 static inline bool endpoint_is_gone(const struct endpoint *endpoint)
 {
     return atomic_load_explicit(&endpoint->gone, memory_order_acquire);
@@ -196,6 +213,7 @@ void endpoint_end(struct endpoint *endpoint);
 
 void endpoint_connect_failed(struct endpoint *endpoint, uint64_t now_ms);
 void endpoint_connected(struct endpoint *endpoint);
+void endpoint_end_skip(struct endpoint *endpoint);
 /* How long a connect took, into the smoothed time. */
 void endpoint_connect_took(struct endpoint *endpoint, uint64_t took_us);
 

@@ -278,7 +278,6 @@ static inline __attribute__((always_inline)) struct look look_at(struct worker *
                 .turn = &backend_slot(ask->backend, io_loop_of(worker)->idx)->turn,
                 .now_ms = io_loop_of(worker)->now_ms,
                 .hash = ask->hash,
-                .client = ask->client,
                 .tried = ask->tried,
                 .tried_count = ask->tried_count},
     };
@@ -613,6 +612,7 @@ bool place_is_there(struct worker *worker, const struct place_ask *ask)
     bool full = false;
     uint64_t turn = *look.how.turn; /* a query must not make round robin skip an endpoint */
     look.how.turn = &turn;
+    look.how.is_probe = true;
     return look.wanted != NULL
                ? !endpoint_is_full(look.wanted, look.set->policy.connections_per_endpoint_max)
                : balance_pick(look.set, &look.how, &full) != NULL;

@@ -42,7 +42,6 @@ struct place_ask {
     struct endpoint *wanted; /* this one, when it can serve at all; NULL: any */
     struct endpoint *const *tried;
     size_t tried_count;
-    const struct addr *client;     /* see struct balance_ask */
     uint32_t queue_ms;             /* how long it may wait; the backend's own limit goes first */
     const struct rule *rule;       /* that admitted the request; NULL: it cannot be revoked */
     uint64_t generation;           /* of the worker when the rule was matched */

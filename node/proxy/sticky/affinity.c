@@ -326,7 +326,8 @@ enum proxy_bound backend_bound(const struct backend *backend, const struct proxy
     const struct endpoint_set *set = backend_endpoints(backend);
     const struct exchange_request request = {
         .message = {.head = unconst(binding->head), .bytes = binding->bytes}};
-    struct balance_ask ask = {.now_ms = time_mono_ms()};
+    uint64_t turn = 0;
+    struct balance_ask ask = {.turn = &turn, .now_ms = time_mono_ms()};
     if (binding->cookie != NULL) {
         struct template_value text =
             binding->is_header ? find_header(&request, binding->cookie)

@@ -103,8 +103,7 @@ void tcp_leave_endpoint(struct tcp *tcp)
     if (tcp->endpoint == NULL) {
         return;
     }
-    response_watch_end(&tcp->watch,
-                       tcp->why == EXCHANGE_END_ENDPOINT ? WATCH_FAILED : WATCH_ABANDONED);
+    response_watch_abandon(&tcp->watch, worker_now(tcp->worker));
     place_give_back(tcp->worker, tcp->backend, tcp->endpoint);
     endpoint_unref(tcp->endpoint);
     tcp->endpoint = NULL;
@@ -196,18 +195,6 @@ static void sink_lost(struct tcp *tcp, struct tcp_flow *flow)
     flow->to->readable = true;
 }
 
-/* A quick error looks like any response, and would make the other of two endpoints look slow. With
- * fewer than three, only a missing response therefore counts as late. */
-static __attribute__((noinline)) void note_first_response(struct tcp *tcp)
-{
-    worker_online(tcp->worker);
-    if (backend_endpoints(tcp->backend)->usable_count < 3) {
-        response_watch_sent(&tcp->watch, tcp->active_ms);
-    }
-    response_watch_responded(&tcp->watch, true);
-    response_watch_finish(&tcp->watch, WATCH_SERVED);
-}
-
 /* One flow as far as it goes. False: the connection is over. */
 static bool tcp_move(struct tcp *tcp, struct tcp_flow *flow)
 {
@@ -220,9 +207,7 @@ static bool tcp_move(struct tcp *tcp, struct tcp_flow *flow)
         } else {
             in_flight_respond(&tcp->worker->io.poller.in_flight, &tcp->awaited,
                               flow->bytes - before);
-            if (response_watch_is_on(&tcp->watch)) {
-                note_first_response(tcp);
-            }
+            response_watch_end(&tcp->watch, OUTCOME_SUCCESS, tcp->active_ms);
         }
     }
     if (LIKELY(moved == TCP_MOVED)) {
@@ -266,7 +251,8 @@ static void tcp_moved(struct tcp *tcp, const struct tcp_flow *flow)
         return;
     }
     if (flow == &tcp->down && !tcp->up.ended) {
-        response_watch_end(&tcp->watch, WATCH_FAILED); /* it closed first, without a byte */
+        /* The endpoint has closed first, and without a byte. */
+        response_watch_end(&tcp->watch, OUTCOME_FAILURE, worker_now(tcp->worker));
     }
     if (tcp->up.done && tcp->down.done && !tcp_tls_awaits_hop(tcp)) {
         tcp_finish(tcp, EXCHANGE_END_NONE);

@@ -145,7 +145,6 @@ static struct place_ask ask_of(const struct tcp *tcp)
     return (struct place_ask){
         .backend = tcp->backend,
         .hash = tcp->hash,
-        .client = &tcp->peer,
         .tried = tcp->attempt.tried,
         .tried_count = tcp->attempt.tried_count,
         .queue_ms = tcp->timeouts.queue_ms,
@@ -204,7 +203,7 @@ void tcp_connect_failed(struct tcp *tcp, enum lost lost, int error)
                      backend_keeps_port(tcp->backend),
         .is_unbudgeted = backend_keeps_port(tcp->backend),
     };
-    response_watch_end(&tcp->watch, attempt_watch_end(&failure));
+    response_watch_end(&tcp->watch, attempt_outcome(&failure, tcp->endpoint), context.now_ms);
     enum attempt_action action = attempt_failed(&tcp->attempt, &context, &failure);
     tcp->failure = tcp->attempt.failure;
     if (action == ATTEMPT_RETRY) {
@@ -326,9 +325,7 @@ static int tcp_connect(struct tcp *tcp)
     tcp->sent_ns = tcp->logged ? uv_hrtime() : 0;
     if (backend_endpoints(tcp->backend)->count > 1 && !tcp->forwarded &&
         !backend_keeps_port(tcp->backend)) {
-        response_watch_begin(&tcp->watch, &tcp->worker->io, tcp->backend, tcp->endpoint,
-                             &tcp->peer);
-        response_watch_sent(&tcp->watch, worker_now(tcp->worker));
+        response_watch_begin(&tcp->watch, tcp->endpoint, true, worker_now(tcp->worker));
     }
     if (leads_back(tcp, &addr)) {
         return ECONNREFUSED;

@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/queue.h"
+#include "node/proxy/route/verdict.h"
 #include "node/proxy/sticky/affinity.h"
 #include "node/proxy/tcp/client_port.h"
 #include "node/proxy/tcp/tcp_port.h"
@@ -159,14 +160,15 @@ static bool choose_in(const struct udp_flow *flow, struct backend *backend, stru
         tried[i] = ask.tried[i];
     }
     ask.tried = tried;
-    uint32_t bars = ENDPOINT_SKIPPED | (backend_panics(backend) ? 0 : ENDPOINT_OUT);
     struct endpoint *endpoint = NULL;
     for (size_t i = 0;
          i < CANDIDATES_MAX && place_take(flow->worker, &ask, &endpoint) == PLACE_TAKEN; i++) {
         place_give_back(flow->worker, backend, endpoint);
         tried[ask.tried_count++] = endpoint;
-        uint32_t flags = endpoint_flags(endpoint);
-        enum udp_silence silence = (flags & bars) != 0 ? UDP_SILENCE_AVOID : UDP_SILENCE_NONE;
+        struct verdict verdict =
+            verdict_of(backend_endpoints(backend), endpoint, worker_now(flow->worker));
+        bool is_usable = verdict_allows(verdict, VERDICTS_AVAILABLE | VERDICT_BIT(DRAINING));
+        enum udp_silence silence = is_usable ? UDP_SILENCE_NONE : UDP_SILENCE_AVOID;
         if (silence == UDP_SILENCE_NONE && config->has_responses && config->responses != 0) {
             silence = udp_silence_check(flow, backend, endpoint);
         }
@@ -174,7 +176,7 @@ static bool choose_in(const struct udp_flow *flow, struct backend *backend, stru
             *choice = (struct choice){backend, endpoint, 0, silence == UDP_SILENCE_TRIAL};
             return true;
         }
-        if ((flags & ENDPOINT_SKIPPED) != 0
+        if (verdict_has(verdict, VERDICT_BIT(CONNECT_FAILED))
                 ? choice->endpoint == NULL
                 : rng_below(&flow->worker->io.rng, ++choice->drawn_from) == 0) {
             choice->backend = backend;
@@ -367,17 +369,16 @@ bool udp_upstream_open(struct udp_flow *flow)
 
 bool udp_upstream_is_unfit(struct udp_flow *flow)
 {
-    uint32_t flags = endpoint_flags(flow->endpoint);
-    if (LIKELY(flags == 0 && !flow->is_silent)) {
+    if (LIKELY(endpoint_flags(flow->endpoint) == 0 && !flow->is_silent)) {
         return false;
     }
-    flags = backend_check_flags(flow->backend, flow->endpoint, worker_now(flow->worker));
-    flags &= backend_panics(flow->backend) ? ~(uint32_t)ENDPOINT_OUT : UINT32_MAX;
-    if ((flags & (ENDPOINT_REMOVED | ENDPOINT_DOWN)) != 0) {
+    struct verdict verdict =
+        verdict_of(backend_endpoints(flow->backend), flow->endpoint, worker_now(flow->worker));
+    if (!verdict_allows(verdict, ~(VERDICT_BIT(DRAINING) | VERDICT_BIT(DOWN)))) {
         return true;
     }
     bool waits_at_ejected =
-        (flags & ENDPOINT_EJECTED) != 0 && flow->waiting_ms != 0 && !flow->tests_ejected;
+        !verdict_allows(verdict, ~VERDICTS_OUT) && flow->waiting_ms != 0 && !flow->tests_ejected;
     return (flow->is_silent || waits_at_ejected) && has_other_endpoint(flow);
 }
 

@@ -8,6 +8,7 @@
 #include "node/proxy/io/poller.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/balance.h"
+#include "node/proxy/route/verdict.h"
 #include "node/proxy/upstream/mux.h"
 
 #include <unistd.h>
@@ -146,7 +147,6 @@ static struct endpoint *find_rival(struct exchange *exchange)
     const struct place_ask ask = {
         .backend = exchange->backend,
         .hash = exchange->hash,
-        .client = &exchange->client_addr,
         .tried = tried,
         .tried_count = exchange->attempt.tried_count + 1,
         .rule = exchange->rule,
@@ -156,7 +156,8 @@ static struct endpoint *find_rival(struct exchange *exchange)
     if (place_take(exchange->worker, &ask, &endpoint) != PLACE_TAKEN) {
         return NULL;
     }
-    if ((endpoint_flags(endpoint) & (ENDPOINT_SKIPPED | ENDPOINT_OUT)) != 0) {
+    if (!verdict_allows(verdict_of(set, endpoint, worker_now(exchange->worker)),
+                        VERDICTS_HEALTHY)) {
         place_give_back(exchange->worker, exchange->backend, endpoint);
         return NULL;
     }

@@ -2110,7 +2110,7 @@ spec:
                         - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1ms') && duration(self) <= duration('2147483647ms')"
                           message: "expected 1ms to 24d20h31m23s647ms"
                       requestsPerConnection: {"description": "Requests after which a connection is closed. Default: no limit. Range: 1 to 4,294,967,295.", "type": "integer", "minimum": 1, "maximum": 4294967295}
-                  panicPercent: {"description": "If a smaller share of endpoints is healthy, all that serve their requests get traffic. 0 turns this off. Default: 50. Range: 0 to 100.", "type": "integer", "minimum": 0, "maximum": 100}
+                  panicPercent: {"description": "If a smaller share of endpoints is healthy, the others take what those cannot carry. 0 turns this off. Default: 50. Range: 0 to 100.", "type": "integer", "minimum": 0, "maximum": 100}
                   resolveInterval:
                     description: "The longest time between lookups of a DNS name. Default: 30s. Range: 1s to 1d."
                     type: "string"

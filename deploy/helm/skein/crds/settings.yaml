@@ -746,7 +746,7 @@ spec:
                     - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1ms') && duration(self) <= duration('86400000ms')"
                       message: "expected 1ms to 1d"
               balance:
-                description: "The default balancing policy. Default: `Random`, the less loaded of two random endpoints. Only a Backend can have `Hash` or `First`."
+                description: "The default balancing policy. Default: `Random`, which is round robin unless a random other endpoint is less loaded. Only a Backend can have `Hash` or `First`."
                 type: "string"
                 enum: ["Random", "RoundRobin", "LeastConn", "Source", "Hash", "First"]
               healthCheck:

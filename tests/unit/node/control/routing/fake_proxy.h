@@ -18,7 +18,6 @@
 #include "node/proxy/api/proxy_failures.h"
 #include "node/proxy/api/proxy_flows.h"
 #include "node/proxy/api/proxy_on_demand.h"
-#include "node/proxy/api/proxy_penalties.h"
 #include "node/proxy/api/proxy_transaction.h"
 #include "node/proxy/limits/proxy_slots.h"
 #include "node/proxy/quic/proxy_http3.h"
@@ -397,12 +396,6 @@ void proxy_route_leaves_backend(struct proxy *proxy UNUSED, const char *protocol
 
 void proxy_end_generation(struct proxy *proxy UNUSED)
 {
-}
-
-size_t backend_penalties(const struct backend *backend UNUSED,
-                         struct proxy_penalty *ret_penalties UNUSED, size_t capacity UNUSED)
-{
-    return 0;
 }
 
 uint64_t backend_in_flight(const struct backend *backend UNUSED)

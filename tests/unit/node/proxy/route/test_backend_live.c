@@ -3,7 +3,7 @@
  */
 #include "node/base/mem.h"
 #include "node/proxy/route/catalog.h"
-#include "node/proxy/route/penalty.h"
+#include "node/proxy/route/outcomes.h"
 #include "tests/support/unit.h"
 
 enum { NOW_MS = 1000000, EJECT_MS = 1000 };
@@ -117,11 +117,11 @@ static void probation_lasts_until_a_success(UNUSED void **state)
         backend_check_flags(backend, entry(0), now_ms) & (ENDPOINT_OUT | ENDPOINT_SKIPPED), 0);
 
     entry(0)->in_flight = 1;
-    penalty_note_sent(&(struct penalty_sample){.endpoint = entry(0), .start_ms = now_ms});
-    assert_true(backend_check_flags(backend, entry(0), now_ms + 1) & ENDPOINT_SKIPPED);
-    assert_false(backend_check_flags(backend, entry(0), now_ms + EJECT_MS) & ENDPOINT_SKIPPED);
+    outcomes_note_trial(entry(0), now_ms);
+    assert_true(backend_awaits_trial(backend, entry(0), now_ms + 1));
+    assert_false(backend_awaits_trial(backend, entry(0), now_ms + EJECT_MS));
     endpoint_note_good(entry(0), 0, now_ms + 2);
-    assert_false(backend_check_flags(backend, entry(0), now_ms + 2) & ENDPOINT_SKIPPED);
+    assert_false(backend_awaits_trial(backend, entry(0), now_ms + 2));
     entry(0)->in_flight = 0;
     assert_int_equal(fail_out(0, now_ms + 3), 3);
 }

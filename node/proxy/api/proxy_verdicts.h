@@ -1,0 +1,51 @@
+/*
+ * Whether this node sends requests to an endpoint, and why. Thread: the control thread.
+ */
+#ifndef SKEIN_NODE_PROXY_API_PROXY_VERDICTS_H
+#define SKEIN_NODE_PROXY_API_PROXY_VERDICTS_H
+
+#include "node/base/addr.h"
+
+struct backend;
+
+/* Several reasons can apply to one endpoint. Its verdict names the one that comes last here. */
+enum verdict_reason {
+    VERDICT_SERVING = 0,
+    VERDICT_BACKUP, /* it is in reserve, because another endpoint is available */
+    VERDICT_RAMPING,
+    VERDICT_FULL,
+    VERDICT_AVOIDED,
+    VERDICT_PROBATION, /* it has not yet responded to the trial request after its ejection */
+    VERDICT_CONNECT_FAILED,
+    VERDICT_EJECTED,
+    VERDICT_DOWN,
+    VERDICT_PANIC,    /* it is down or ejected, but panic mode uses it */
+    VERDICT_DRAINING, /* also with the weight 0, and after its removal */
+    VERDICT_REASONS,
+};
+
+/* What the latest requests to an endpoint with VERDICT_AVOIDED or VERDICT_PANIC have shown. */
+enum verdict_symptom {
+    SYMPTOM_NONE = 0,
+    SYMPTOM_SLOW,
+    SYMPTOM_HANGS,
+    SYMPTOM_FAILS,
+    SYMPTOMS,
+};
+
+struct proxy_verdict {
+    enum verdict_reason reason;
+    enum verdict_symptom symptom;
+};
+
+/* Returns false if the backend has no endpoint with this address. */
+bool backend_verdict(const struct backend *backend, const struct addr *addr,
+                     struct proxy_verdict *ret_verdict);
+
+/* Whether any endpoint has a verdict from VERDICT_AVOIDED to VERDICT_PANIC. */
+bool backend_has_trouble(const struct backend *backend);
+
+/* The value of the metric's label, such as "connect_failed". */
+const char *verdict_reason_name(enum verdict_reason reason);
+
+#endif

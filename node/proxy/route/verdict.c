@@ -1,0 +1,206 @@
+/*
+ * Derives the verdict on an endpoint from its flags, its load and its outcomes; see verdict.h.
+ */
+#include "node/proxy/route/verdict.h"
+
+#include "node/base/timesrc.h"
+#include "node/proxy/route/outcomes.h"
+#include "node/proxy/route/queue.h"
+
+#define LOAD(field)         atomic_load_explicit(&(field), memory_order_relaxed)
+#define STORE(field, value) atomic_store_explicit(&(field), value, memory_order_relaxed)
+
+enum {
+    TURNS_HALF_LIFE_MS = 4096,
+    TURNS_LOST_MIN = 3,
+    TURNS_SIGNIFICANCE = 6, /* the square of the lost turns over all turns */
+    FAILURES_TO_HANG = 2,
+    FAILURES_BEYOND_CHANCE = 6, /* in a row */
+    CONNECT_FAILURE_SHOWN_MS = 30000,
+};
+
+/* ---- for requests ---- */
+
+/* A full endpoint with its part of the queue would win the request from this one. */
+static bool debt_fills_limit(const struct endpoint_set *set, const struct endpoint *endpoint,
+                             uint64_t now_ms)
+{
+    double queued = (double)place_waiting(set->backend) / MAX(set->usable_count, 1U);
+    return outcomes_load(endpoint, now_ms) >= set->policy.connections_per_endpoint_max + queued + 1;
+}
+
+struct verdict verdict_evaluate(const struct endpoint_set *set, struct endpoint *endpoint,
+                                uint64_t now_ms)
+{
+    struct verdict verdict = {.share = ENDPOINT_SHARE_FULL};
+    uint32_t limit = set->policy.connections_per_endpoint_max;
+    if (endpoint_is_full(endpoint, limit)) {
+        verdict.reasons |= VERDICT_BIT(FULL);
+    } else if (limit != 0 && set->counts_debt && debt_fills_limit(set, endpoint, now_ms)) {
+        verdict.reasons |= VERDICT_BIT(AVOIDED);
+    }
+    if (endpoint_flags(endpoint) == 0) {
+        return verdict;
+    }
+    uint32_t flags = backend_check_flags(set->backend, endpoint, now_ms);
+    if ((flags & ENDPOINT_RAMPING) != 0) {
+        verdict.share = endpoint_share(endpoint, set->policy.slow_start_ms, now_ms);
+    }
+    bool is_out = (flags & ENDPOINT_OUT) != 0;
+    bool awaits_trial = (flags & ENDPOINT_ON_PROBATION) != 0 && !is_out &&
+                        backend_awaits_trial(set->backend, endpoint, now_ms);
+    verdict.reasons |= verdict.share != ENDPOINT_SHARE_FULL ? VERDICT_BIT(RAMPING) : 0;
+    verdict.reasons |= awaits_trial ? VERDICT_BIT(PROBATION) : 0;
+    verdict.reasons |= (flags & ENDPOINT_SKIPPED) != 0 ? VERDICT_BIT(CONNECT_FAILED) : 0;
+    verdict.reasons |= (flags & ENDPOINT_EJECTED) != 0 ? VERDICT_BIT(EJECTED) : 0;
+    verdict.reasons |= (flags & ENDPOINT_DOWN) != 0 ? VERDICT_BIT(DOWN) : 0;
+    verdict.reasons |= is_out && backend_panics(set->backend) ? VERDICT_BIT(PANIC) : 0;
+    verdict.reasons |= (flags & ENDPOINT_REMOVED) != 0 ? VERDICT_BIT(DRAINING) : 0;
+    return verdict;
+}
+
+/* ---- turns ---- */
+
+/* What the counts of turns have to be divided by, because they have aged. */
+static int32_t turns_divisor(const struct endpoint_turns *turns, uint64_t now_ms)
+{
+    int32_t periods = (int32_t)((uint32_t)(now_ms / TURNS_HALF_LIFE_MS) - LOAD(turns->period));
+    return periods > 0 ? INT32_C(1) << MIN(periods, 30) : 1;
+}
+
+static struct endpoint_turns *current_turns(struct endpoint *endpoint, uint64_t now_ms)
+{
+    struct endpoint_turns *turns = &endpoint->turns;
+    int32_t divisor = turns_divisor(turns, now_ms);
+    if (UNLIKELY(divisor != 1)) {
+        STORE(turns->period, (uint32_t)(now_ms / TURNS_HALF_LIFE_MS));
+        STORE(turns->all, LOAD(turns->all) / divisor);
+        STORE(turns->lost, LOAD(turns->lost) / divisor);
+    }
+    return turns;
+}
+
+void verdict_note_turn(struct endpoint *endpoint, uint64_t now_ms)
+{
+    struct endpoint_turns *turns = current_turns(endpoint, now_ms);
+    STORE(turns->all, LOAD(turns->all) + 1);
+}
+
+void verdict_note_taken(struct endpoint *loser, struct endpoint *rival, uint64_t now_ms)
+{
+    struct endpoint_turns *turns = current_turns(loser, now_ms);
+    STORE(turns->lost, LOAD(turns->lost) + 1);
+    turns = current_turns(rival, now_ms);
+    STORE(turns->lost, LOAD(turns->lost) - 1);
+}
+
+/* ---- for people ---- */
+
+/* Healthy endpoints also take turns from each other, so the loss has to be too large for chance.
+ * Errors that happen everywhere cost an endpoint many turns in a row, and so need a larger one. */
+static bool loses_its_turns(const struct endpoint *endpoint, enum verdict_symptom symptom,
+                            uint64_t now_ms)
+{
+    int32_t divisor = turns_divisor(&endpoint->turns, now_ms);
+    int64_t all = LOAD(endpoint->turns.all) / divisor;
+    int64_t lost = LOAD(endpoint->turns.lost) / divisor;
+    if (symptom == SYMPTOM_NONE || lost < TURNS_LOST_MIN) {
+        return false;
+    }
+    int64_t percent = symptom == SYMPTOM_SLOW ? 50 : 75;
+    return (4 * lost >= all && outcomes_failures(endpoint) >= FAILURES_BEYOND_CHANCE) ||
+           (100 * lost >= percent * all && lost * lost >= TURNS_SIGNIFICANCE * all);
+}
+
+/* Debt comes from quick failures. Slow ones leave little, while the next requests pile up. */
+static enum verdict_symptom symptom_of(const struct endpoint *endpoint, uint64_t now_ms)
+{
+    double debt = outcomes_debt(endpoint, now_ms);
+    uint32_t load = endpoint_load(endpoint);
+    if (debt > load) {
+        return SYMPTOM_FAILS;
+    }
+    if (load != 0 &&
+        (outcomes_failures(endpoint) >= FAILURES_TO_HANG || endpoint_good_ms(endpoint) == 0)) {
+        return SYMPTOM_HANGS;
+    }
+    return load != 0 ? SYMPTOM_SLOW : SYMPTOM_NONE;
+}
+
+/* The skip after a failed connect lasts a second, but only a success shows that it is over. */
+static bool still_fails_to_connect(const struct endpoint *endpoint, uint64_t now_ms)
+{
+    uint64_t failed_ms = endpoint_connect_failed_ms(endpoint);
+    return failed_ms != 0 && now_ms < failed_ms + CONNECT_FAILURE_SHOWN_MS &&
+           LOAD(endpoint->is_unreached) && endpoint_good_ms(endpoint) <= failed_ms;
+}
+
+struct proxy_verdict verdict_report(const struct endpoint_set *set, const struct set_entry *entry,
+                                    uint64_t now_ms)
+{
+    struct endpoint *endpoint = entry->endpoint;
+    uint32_t reasons = verdict_of(set, endpoint, now_ms).reasons;
+    enum verdict_symptom symptom = symptom_of(endpoint, now_ms);
+    if (set->counts_debt && loses_its_turns(endpoint, symptom, now_ms)) {
+        reasons |= VERDICT_BIT(AVOIDED);
+    }
+    if (still_fails_to_connect(endpoint, now_ms)) {
+        reasons |= VERDICT_BIT(CONNECT_FAILED);
+    }
+    if (entry->standby && set->backend->available != 0 && endpoint_load(endpoint) == 0) {
+        reasons |= VERDICT_BIT(BACKUP);
+    } else if (!entry->usable && !entry->standby) {
+        reasons |= VERDICT_BIT(DRAINING);
+    }
+    struct proxy_verdict verdict = {(enum verdict_reason)(31 - __builtin_clz(reasons | 1U)),
+                                    SYMPTOM_NONE};
+    if (verdict.reason == VERDICT_AVOIDED) {
+        verdict.symptom = symptom;
+    } else if (verdict.reason == VERDICT_PANIC && set->backend->available != 0 &&
+               !outcomes_show_service(endpoint, now_ms)) {
+        verdict.symptom = symptom == SYMPTOM_HANGS ? SYMPTOM_HANGS : SYMPTOM_FAILS;
+    }
+    return verdict;
+}
+
+bool backend_verdict(const struct backend *backend, const struct addr *addr,
+                     struct proxy_verdict *ret_verdict)
+{
+    const struct endpoint_set *set = backend_endpoints(backend);
+    const struct set_entry *entry = set_find_addr(set, addr);
+    if (entry != NULL) {
+        *ret_verdict = verdict_report(set, entry, time_mono_ms());
+    }
+    return entry != NULL;
+}
+
+bool backend_has_trouble(const struct backend *backend)
+{
+    const struct endpoint_set *set = backend_endpoints(backend);
+    uint64_t now_ms = time_mono_ms();
+    for (uint32_t i = 0; i < set->count; i++) {
+        enum verdict_reason reason = verdict_report(set, &set->entries[i], now_ms).reason;
+        if (reason >= VERDICT_AVOIDED && reason <= VERDICT_PANIC) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *verdict_reason_name(enum verdict_reason reason)
+{
+    static const char *const names[VERDICT_REASONS] = {
+        [VERDICT_SERVING] = "serving",
+        [VERDICT_BACKUP] = "backup",
+        [VERDICT_RAMPING] = "ramping",
+        [VERDICT_FULL] = "full",
+        [VERDICT_AVOIDED] = "avoided",
+        [VERDICT_PROBATION] = "probation",
+        [VERDICT_CONNECT_FAILED] = "connect_failed",
+        [VERDICT_EJECTED] = "ejected",
+        [VERDICT_DOWN] = "down",
+        [VERDICT_PANIC] = "panic",
+        [VERDICT_DRAINING] = "draining",
+    };
+    return names[reason];
+}
