@@ -109,7 +109,8 @@ const struct kind kinds[] = {
      .descriptor = &skein__endpoint__descriptor,
      .validate = validate_endpoint,
      .columns = "BACKEND=spec.backend ADDRESS=spec.address WEIGHT=spec.weight STATE=spec.state "
-                "HEALTH=status.health BACKUP=spec.backup DRAINED=status.drained ZONE=spec.zone"},
+                "HEALTH=status.health BACKUP=spec.backup DRAINED=status.drained ZONE=spec.zone "
+                "VERDICT=status.verdict.reason"},
     {.number = 5,
      .name = "Settings",
      .plural = "settings",

@@ -629,6 +629,7 @@ schemas:
       health: {type: string, description: The result of the health checks.}
       message: {type: string, description: The reason for that result.}
       addresses: {type: array, items: {type: string}, description: What a DNS name resolves to on this node.}
+      verdict: {$ref: "#/components/schemas/EndpointVerdict", description: "Whether the endpoint gets requests, and why."}
   AdminCertificate:
     type: object
     required: [name, pin, fingerprint, expires, certificate]

@@ -112,6 +112,9 @@ static void add_endpoint_row(struct table *table, const json_t *endpoint)
         if (strcmp(paths[i], "spec.state") == 0 &&
             json_is_true(json_object_get(json_object_get(endpoint, "status"), "drained"))) {
             table_add(table, "Drained");
+        } else if (strcmp(paths[i], "status.message") == 0 &&
+                   text_at(json_object_get(endpoint, "status"), "message")[0] == '\0') {
+            table_add_path(table, endpoint, "status.verdict.message", LINE_BYTES_MAX);
         } else {
             table_add_path(table, endpoint, paths[i], LINE_BYTES_MAX);
         }

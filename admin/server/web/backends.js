@@ -28,14 +28,20 @@ const targetsOf = (route) => (route && route.spec.to) || [];
 export const readableBackends = (route) => targetsOf(route).filter(({ backend }) => backend)
   .map((target) => backendId(route, target)).filter(mayRead);
 
+/** @type {Record<string, string>} */
+const AVOIDED = { Avoided: "avoided", ConnectFailed: "unreachable", Ejected: "ejected", Probation: "on probation" };
+
 /** @type {(spec: any, status: any, figures?: Figures) => unknown[]} */
 function health(spec, status, figures) {
   let state = status.health === "Up" ? mark("good", "up") : mark("faint", "not checked");
+  const verdict = status.verdict || {};
+  if (AVOIDED[verdict.reason]) state = mark("warn", AVOIDED[verdict.reason]);
   if (figures && figures.errors && figures.errors === figures.requests) state = mark("bad", "failing");
   if (status.health === "Down") state = mark("bad", "down");
   // Why nothing probes an endpoint is not the reason for its errors.
   const message = status.health === "Down" || !(figures && figures.errors) ? status.message : "";
-  const details = [message, status.health === "Down" && status.since && `since ${date(status.since)}`,
+  const details = [message, AVOIDED[verdict.reason] && `on ${verdict.node}, ${verdict.message}`,
+    status.health === "Down" && status.since && `since ${date(status.since)}`,
     spec.state !== "Active" && spec.state, spec.backup && "backup", spec.zone && `zone ${spec.zone}`];
   return [state, status.drained ? [", ", mark("warn", "drained")] : null, " ", h("small", { class: "faint" }, details.filter(Boolean).join("; "))];
 }

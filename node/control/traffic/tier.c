@@ -19,6 +19,7 @@
 #include "node/control/traffic/recent_failures.h"
 #include "node/control/traffic/series.h"
 #include "node/control/traffic/traffic_int.h"
+#include "node/control/traffic/verdicts.h"
 #include "node/proxy/api/proxy_load.h"
 #include "proto/validate/port_route.h"
 
@@ -82,6 +83,7 @@ struct tier {
     struct recent_failures *recent;
     json_t *changes; /* of this tick, for failures_outdate */
     struct owner_health *health;
+    struct verdicts *verdicts;
     struct jobs merges;
     size_t merge_count;
     json_t *backend_problems; /* the cache of status_backend_problems, for at most one tick */
@@ -99,6 +101,7 @@ static void on_flow(void *tier, const struct proxy_flow *flow)
 {
     meter_add(((struct tier *)tier)->meter, flow);
     recent_failures_add_flow(((struct tier *)tier)->recent, flow);
+    verdicts_note_flow(((struct tier *)tier)->verdicts, flow->key);
 }
 
 static void on_failed(void *tier, const char *key, const struct failed_request *request)
@@ -132,6 +135,11 @@ struct reports *tier_reports(struct tier *tier)
     return &tier->reports;
 }
 
+const struct verdicts *tier_verdicts(const struct tier *tier)
+{
+    return tier->verdicts;
+}
+
 static void tier_tick(void *self, struct control *control)
 {
     struct tier *tier = self;
@@ -140,6 +148,7 @@ static void tier_tick(void *self, struct control *control)
         tails_tick(&tier->tails, tier->control->proxy);
         if (!control->ops->is_compiling(control)) {
             owner_health_tick(tier->health);
+            verdicts_tick(tier->verdicts);
         }
     }
     reports_expire(&tier->reports, gossip_net_now().mono_ms);
@@ -427,6 +436,8 @@ static void tier_status(const void *self, const struct object *object)
     } else if (kind_is_port_route(object->kind)) {
         Skein__TcpRouteStatus *status = (Skein__TcpRouteStatus *)object->message->status;
         add_problems(tier, object, &status->problems, &status->n_problems);
+    } else if (kind_is_endpoint(object->kind)) {
+        verdicts_fill_status(tier->verdicts, object);
     } else if (kind_is_backend(object->kind) &&
                json_object_get(tier->changes, object->id) == NULL) {
         /* The response to a write shows the warnings, and that write may have been the repair. */
@@ -443,6 +454,7 @@ static void tier_explain(const void *self, json_t *explanation)
     const struct tier *tier = self;
     const char *kind = route_kind_of_scheme(text_at(explanation, "scheme"));
     const char *id = text_at(explanation, "route");
+    verdicts_explain(tier->verdicts, explanation);
     json_t *problems = traffic_problems(tier, kind, id);
     if (problems != NULL) {
         failures_mark_endpoints(&tier->reports, kind, id, json_object_get(explanation, "backends"));
@@ -463,6 +475,7 @@ static int tier_new(struct control *control, struct err_info *err UNUSED)
     reports_init(&tier->reports, control->core);
     tier->recent = recent_failures_new(&tier->reports);
     tier->health = owner_health_new(control->routing, &tier->reports);
+    tier->verdicts = verdicts_new(control->routing, &tier->reports);
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         rpc_register(control->net, queries[i].method, queries[i].serve, tier);
     }
@@ -474,6 +487,7 @@ static void tier_free(void *self)
 {
     struct tier *tier = self;
     owner_health_free(tier->health);
+    verdicts_free(tier->verdicts);
     recent_failures_free(tier->recent);
     failures_free(&tier->failing);
     json_decref(tier->changes);

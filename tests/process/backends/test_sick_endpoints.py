@@ -1,4 +1,4 @@
-"""Penalties, panic mode, waitForEndpoint, backupOnlyWhenDown and the standing queue, through a non-owner."""
+"""Debt, verdicts, panic mode, waitForEndpoint, backupOnlyWhenDown and the standing queue, through a non-owner."""
 
 import contextlib
 import http.client
@@ -7,6 +7,7 @@ import socket
 import ssl
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import quote
 
 import pytest
 
@@ -64,16 +65,67 @@ def learn(site, host, request, words):
     until(lambda: [request() for _ in range(5)] and words in penalties(site, host), words, timeout=30, pause=0.01)
 
 
-def test_a_failing_endpoint_is_avoided_by_the_clients_that_saw_it_fail(site, own):
-    good, bad = own(Checked()), own(Checked())
+def verdict(node, host, address):
+    path = node.api.path("endpoints", quote(f"{host.split('.')[0]}/{address}", safe=""))
+    return node.api.call("GET", path, expect=200).json()["status"]["verdict"]
+
+
+def gauge(site, address):
+    lines = site.owner.api.call("GET", "/metrics", expect=200).text.splitlines()
+    return [line.split('reason="')[1] for line in lines if line.startswith("skein_endpoint_verdict{") and address in line]
+
+
+def test_a_failing_endpoint_is_avoided_and_every_node_says_so(site, own):
+    good, bad = own(Checked()), own(Checked("bad"))
     bad.traffic_status = 503
     host = site.serve(good.address, bad.address, **DEFAULT)
-    learn(site, host, lambda: status(site, host), "for one client address, because it fails")
-    assert bad.address in penalties(site, host)
-    assert [status(site, host) for _ in range(40)].count(503) <= 2
-    assert any(status(site, host, "127.0.0.2") == 503 for _ in range(40))
-    assert [status(site, host, "127.0.0.3") for _ in range(40)].count(503) <= 2
-    assert "one client" not in penalties(site, host)
+    learn(site, host, lambda: status(site, host), f"this node avoids {bad.address} of Backend default/")
+    assert [status(site, host) for _ in range(40)].count(503) <= 10
+    expected = {"reason": "Avoided", "message": "it fails", "node": site.owner.name}
+    for node in (site.owner, site.front):
+        until(lambda: status(site, host) and verdict(node, host, bad.address) == expected, "the verdict", pause=0.02)
+        assert verdict(node, host, good.address)["reason"] == "Serving"
+    explanation = site.front.api.call("POST", "/v1/explain", {"host": host}, expect=200).json()
+    assert expected in [endpoint["verdict"] for endpoint in explanation["backends"][0]["endpoints"]]
+    assert any(step.startswith(f"penalty: node {site.owner.name} avoids {bad.address}") for step in explanation["steps"])
+    until(lambda: status(site, host) and gauge(site, bad.address) == ['avoided"} 1'], "the gauge", pause=0.02)
+    assert gauge(site, good.address) == ['serving"} 1']
+    bad.traffic_status = 200
+    until(lambda: site.front.get(host).text == "bad", "it gets requests again", pause=0.02)
+    until(lambda: status(site, host) and verdict(site.front, host, bad.address)["reason"] == "Serving", "the end",
+          timeout=30)
+
+
+def test_each_reason_reaches_the_status(site, own):
+    servers = {name: own(Checked()) for name in ("Serving", "Ejected", "Down", "Backup", "Draining")}
+    addresses = {name: server.address for name, server in servers.items()}
+    addresses["ConnectFailed"] = f"[::1]:{free_port()}"
+    servers["Ejected"].traffic_status = servers["Down"].status = 503
+    extras = {"Backup": {"backup": True}, "Draining": {"weight": 0}, "ConnectFailed": {"healthCheck": {"enabled": False}}}
+    host = site.serve(endpoints=[{"address": address, **extras.get(name, {})} for name, address in addresses.items()],
+                      healthCheck=CHECK, passiveCheck={"failures": 1, "on": ["Status"], "eject": "10m"}, **DEFAULT)
+
+    def reasons(node):
+        status(site, host)
+        return {verdict(node, host, address)["reason"]: address for address in addresses.values()}
+
+    for node in (site.owner, site.front):
+        until(lambda: reasons(node) == addresses, f"{node.name} has every reason", timeout=30)
+    assert gauge(site, addresses["ConnectFailed"]) == ['connect_failed"} 1']
+
+
+def test_an_endpoint_that_only_redirects_takes_no_turns_from_a_busy_one(site, own):
+    busy, wrong = own(Origin("busy", delay=300)), own(Checked())
+    wrong.traffic_status = 307
+    host = site.serve(busy.address, wrong.address, **DEFAULT)
+    for count in range(1, 41):
+        redirects = wrong.count
+        wire = send(own(dial(site.owner.http_port)), host)
+        until(lambda: busy.count + wrong.count == count, "the request arrives", pause=0.002)
+        if wrong.count > redirects:
+            assert wire.response()[0] == 307
+    busy.released.set()
+    assert 20 <= wrong.count <= 24
 
 
 @pytest.mark.parametrize("response", ["200 OK\r\nContent-Length: 9", "429 Busy\r\nContent-Length: 1"])
@@ -94,19 +146,6 @@ def test_a_quick_broken_body_or_refusal_is_a_failure(site, own, response, policy
     assert bad.address in penalties(site, host)
 
 
-def test_a_client_that_fails_everywhere_hides_no_broken_endpoint(site, own):
-    def requests():
-        good.traffic_status = 429
-        assert 200 not in [status(site, host, "127.0.0.2") for _ in range(10)]
-        good.traffic_status = 200
-        status(site, host)
-
-    good, bad = own(Checked()), own(Checked())
-    bad.traffic_status = 500
-    host = site.serve(good.address, bad.address, **DEFAULT)
-    learn(site, host, requests, f"{bad.address} of Backend default/{host.split('.')[0]}, because it fails")
-
-
 def test_a_hanging_endpoint_is_found_while_its_clients_wait_and_returns_with_its_responses(site, own):
     good, bad = own(Origin("good")), own(Origin("bad", delay=300))
     host = site.serve(good.address, bad.address, **DEFAULT)
@@ -117,8 +156,7 @@ def test_a_hanging_endpoint_is_found_while_its_clients_wait_and_returns_with_its
         until(lambda: good.count + bad.count > count, "the request arrives")
         quiet_for(0.02)
 
-    learn(site, host, request, f"{bad.address} of Backend default/{host.split('.')[0]} for one client address, "
-                               "because it hangs")
+    learn(site, host, request, f"{bad.address} of Backend default/{host.split('.')[0]}, because it hangs")
     bad.released.set()
     until(lambda: site.front.get(host).text == "bad\n", "it gets requests again", pause=0.01)
 
@@ -154,7 +192,7 @@ def test_a_tcp_endpoint_that_closes_without_a_byte_is_avoided(site, own):
             return wire.sock.recv(1)
 
     learn(site, host, greeting, "because it fails")
-    assert [greeting() for _ in range(40)].count(b"") <= 2
+    assert [greeting() for _ in range(40)].count(b"") <= 10
 
 
 def test_panic_mode_uses_only_the_down_endpoints_that_serve(site, own):
@@ -166,6 +204,26 @@ def test_panic_mode_uses_only_the_down_endpoints_that_serve(site, own):
     assert servers[2].count == 1 and "because it fails" in penalties(site, host)
     servers[2].status = servers[2].traffic_status = 200
     until(lambda: site.front.get(host).text == "failing", "the check brings it back")
+
+
+@pytest.mark.parametrize("balance", ["Random", "RoundRobin"])
+def test_panic_mode_relieves_a_busy_endpoint_only_with_those_that_succeed(site, own, balance):
+    up, serving, standby = own(Checked()), own(Checked()), own(Checked())
+    serving.status = standby.status = 503
+    standby.traffic_status = 307
+    busy = own(Origin("busy", delay=300))
+    endpoints = [{"address": busy.address, "healthCheck": {"port": up.port}}, {"address": serving.address},
+                 {"address": standby.address}]
+    host = site.serve(endpoints=endpoints, protocol="Http1", healthCheck=CHECK, balance=balance)
+    site.wait_available(host, 1)
+    for count in range(1, 41):
+        waiting = busy.count
+        wire = send(own(dial(site.owner.http_port)), host)
+        until(lambda: busy.count + serving.count + standby.count == count, "the request arrives", pause=0.002)
+        assert busy.count > waiting or wire.response()
+    busy.released.set()
+    assert serving.count >= 8 and 1 <= standby.count <= 4, (busy.count, serving.count, standby.count)
+    assert verdict(site.owner, host, standby.address)["message"] == "it fails"
 
 
 def test_panic_mode_never_repeats_a_post(site, own):

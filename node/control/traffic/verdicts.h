@@ -1,0 +1,39 @@
+/*
+ * The verdict on each endpoint, for its status, explain and guards. A node reports the verdicts
+ * that last, so that nodes without the traffic, such as non-owners, show them too.
+ *
+ * Thread: the control thread.
+ */
+#ifndef SKEIN_NODE_CONTROL_TRAFFIC_VERDICTS_H
+#define SKEIN_NODE_CONTROL_TRAFFIC_VERDICTS_H
+
+#include "node/control/traffic/reports.h"
+#include "node/proxy/api/proxy_verdicts.h"
+
+struct endpoint_node;
+struct object;
+struct routing;
+struct verdicts;
+
+/* Both arguments must outlive the result. */
+struct verdicts *verdicts_new(const struct routing *routing, struct reports *reports);
+void verdicts_free(struct verdicts *verdicts);
+
+/* The next tick examines the Backend of this flow. */
+void verdicts_note_flow(struct verdicts *verdicts, const char *flow_key);
+/* Call once per second. It examines only Backends that have traffic or a report. */
+void verdicts_tick(struct verdicts *verdicts);
+
+/* The worst verdict that has lasted for some seconds on any node, or that of the health check. */
+struct proxy_verdict verdicts_lasting(const struct verdicts *verdicts,
+                                      const struct endpoint_node *node);
+
+/* A clause such as "it fails", or "" for an endpoint that serves. */
+const char *verdict_cause(struct proxy_verdict verdict);
+
+/* Adds the verdicts to the status of an Endpoint. */
+void verdicts_fill_status(const struct verdicts *verdicts, const struct object *endpoint);
+/* Adds them to the endpoints of an explanation, and a step for each one that is avoided. */
+void verdicts_explain(const struct verdicts *verdicts, json_t *explanation);
+
+#endif
