@@ -149,19 +149,44 @@ static json_t *targets_by_backend(const json_t *spec, const char *route)
     return targets;
 }
 
+static bool has_grown(const json_t *was, const json_t *now)
+{
+    return json_number_value(value_at(now, "share")) >
+           json_number_value(value_at(was, "share")) + 1e-9;
+}
+
+/* Both arguments are results of targets_by_backend. */
+static void add_releases(struct builder *builder, json_t *old, json_t *next)
+{
+    for (void *at = json_object_iter(next); at != NULL; at = json_object_iter_next(next, at)) {
+        const char *backend = json_object_iter_key(at);
+        if (!has_grown(json_object_get(old, backend), json_object_iter_value(at))) {
+            continue;
+        }
+        guard_release_add(builder->scope, backend, true, NULL);
+        for (void *was = json_object_iter(old); was != NULL;
+             was = json_object_iter_next(old, was)) {
+            if (has_grown(json_object_get(next, json_object_iter_key(was)),
+                          json_object_iter_value(was))) { /* that is, it has shrunk */
+                guard_release_add(builder->scope, backend, true, json_object_iter_key(was));
+            }
+        }
+    }
+}
+
 static void add_targets(struct builder *builder, const char *key, const json_t *before,
                         const json_t *after)
 {
     json_t *old = targets_by_backend(before, key);
     json_t *next = targets_by_backend(after, key);
+    add_releases(builder, old, next);
     for (void *at = json_object_size(next) > 1 ? json_object_iter(next) : NULL; at != NULL;
          at = json_object_iter_next(next, at)) {
         const char *backend = json_object_iter_key(at);
         const json_t *now = json_object_iter_value(at);
         const json_t *was = json_object_get(old, backend);
         enum guard_target role = GUARD_TARGET_UNTOUCHED;
-        if (json_number_value(value_at(now, "share")) >
-            json_number_value(value_at(was, "share")) + 1e-9) {
+        if (has_grown(was, now)) {
             role = GUARD_TARGET_GROWN;
         } else if (json_object_get(builder->backends, backend) != NULL ||
                    !json_equal(value_at(now, "rest"), value_at(was, "rest"))) {
@@ -347,9 +372,11 @@ static void add_other_change(struct builder *builder, const struct admin_change 
     char backend[OBJECT_ID_MAX + 1];
     if (kind_is_backend(change->kind)) {
         add_backend(builder, change->id, false);
+        guard_release_add(builder->scope, change->id, true, change->id);
     } else if (kind_is_endpoint(change->kind) || type == &skein__endpoint_drain__descriptor) {
         add_backend(builder, endpoint_backend_id(change->id, backend),
                     kind_is_endpoint(change->kind) && change->message == NULL);
+        guard_release_add(builder->scope, backend, false, backend);
     } else if ((change->kind->namespaced && !reaches_other_namespaces(builder, change)) ||
                type == &skein__namespace__descriptor) {
         (void)json_object_setn_new(value_at(builder->scope, "namespaces"), change->id,
@@ -371,7 +398,8 @@ json_t *guard_scope_make(const struct routing *routing, const struct objects *ob
         .routing = routing,
         .objects = objects,
         .namespace_ = namespace_,
-        .scope = json_pack("{s:{},s:{},s:{},s:{}}", "routes", "targets", "namespaces", "moved"),
+        .scope = json_pack("{s:{},s:{},s:{},s:{},s:{}}", "routes", "targets", "namespaces", "moved",
+                           "releases"),
         .backends = json_object(),
         .hosts = json_object(),
     };

@@ -218,6 +218,7 @@ static MUST_CHECK int guards_start(struct guards *guards, const struct admin_cha
         json_t *scope = guard_scope_make(guards->control->routing, guards->control->objects,
                                          changes, count, request->namespace_);
         guard_scope_set_mode(scope, mode_of(request));
+        guard_release_take_baseline(guards, scope);
         rc = add_rows(guards, undo, scope, request, rows, err);
         json_decref(scope);
     }

@@ -355,6 +355,11 @@ static void decide(const struct guards *guards, struct guard *guard, const struc
                          !has_successor(guards, guard, verdict.route));
     guard_counts_free(&table);
     json_decref(scope);
+    /* New endpoints may need some time to start, so only their state at the end counts. */
+    if (is_over && !is_replaced && verdict.total.requests > 0) {
+        routing_flush(guards->control->routing);
+        guard_release_evaluate(guards, guard, &verdict);
+    }
     if (is_replaced && !is_confirmed && (is_over || guard->replaced_polls > REPLACED_POLLS)) {
         end_guard(guards, guard, "Superseded",
                   "Every object of the change was edited again, so the guard cannot roll it back.",

@@ -99,6 +99,7 @@ void guard_counts_merge(struct guard_counts **table, json_t *rows, enum guard_wi
  *   namespaces  NAME -> true, for namespaces whose routes are all watched
  *   all         true if every route is watched
  *   moved       "ID\tKIND", or "" for all routes -> the bits of enum guard_move
+ *   releases    the Backends whose endpoints the write brings into use; see guard_release.c
  *   mode        enum guard_mode
  *   refusals    true if nodes that do not know `mode` must not count Skein's refusals
  */
@@ -305,6 +306,19 @@ struct guards {
 
 /* A new array with the impact warnings that a rollback would have now. The guard is loaded. */
 json_t *guard_predict(const struct guards *guards, const struct guard *guard);
+
+/* ---- guard_release.c ---- */
+
+/* Notes in a scope that a Backend takes requests that `replaced` had, which may be itself or NULL.
+ */
+void guard_release_add(json_t *scope, const char *backend, bool is_whole, const char *replaced);
+
+/* Completes those notes, before the write. */
+void guard_release_take_baseline(const struct guards *guards, json_t *scope);
+
+/* Makes the verdict worse if more endpoints are broken than before, and one is the write's. */
+void guard_release_evaluate(const struct guards *guards, const struct guard *guard,
+                            struct guard_verdict *verdict);
 
 /* ---- guard_rows.c ---- */
 
