@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """What sick and overloaded endpoints cost behind three Skein nodes, and behind three HAProxy processes.
 
-    tests/bench/sick.py                                          # about six minutes; prints the manual's table
+    tests/bench/sick.py                                          # about ten minutes; prints the manual's table
     tests/bench/sick.py --cells hang,slow --routers skein --rounds 1
 """
 
@@ -28,10 +28,12 @@ from support.ports import free_port  # noqa: E402
 from support.wait import until  # noqa: E402
 
 NODES = 3
-ROUTERS = {"skein": "Skein", "random": "HAProxy `random`", "leastconn": "HAProxy `leastconn`"}
+ROUTERS = {"skein": "Skein", "turns": "Skein `RoundRobin`", "roundrobin": "HAProxy `roundrobin`",
+           "random": "HAProxy `random`", "leastconn": "HAProxy `leastconn`"}
 HAPROXY = """global
     nbthread 1
     maxconn 2000
+    stats socket {path}.sock level admin
 listen app
     bind 127.0.0.1:{port}
     mode http
@@ -55,11 +57,14 @@ class Run(contextlib.ExitStack):
         self.router = router
         self.folder = self.enter_context(tempfile.TemporaryDirectory())
         self.endpoints, self.pids, self.clients, self.cpu_before = [], [], Clients(seed), 0
+        self.cluster = self.spec = None
 
     def start_skein(self, check, limit, hold):
         cluster = Cluster(self.folder, NODES, workers=1)
         self.callback(cluster.stop)
         spec = {"endpoints": [{"address": f"127.0.0.1:{e.port}", "weight": e.weight} for e in self.endpoints]}
+        if self.router == "turns":
+            spec["balance"] = "RoundRobin"
         if check:
             spec["healthCheck"] = {"type": "Http", "path": "/health", "interval": "1s"}
         if limit:
@@ -67,6 +72,7 @@ class Run(contextlib.ExitStack):
         if hold:
             spec["waitForEndpoint"] = f"{hold}s"
         apply(cluster.start(), backend("app", **spec), route("app", HOST, "app"))
+        self.cluster, self.spec = cluster, spec
         self.pids += [node.process.pid for node in cluster]
         self.clients.ports += [node.http_port for node in cluster]
 
@@ -77,7 +83,7 @@ class Run(contextlib.ExitStack):
         for _ in range(NODES):
             port = free_port()
             path = Path(self.folder, f"{port}.cfg")
-            path.write_text(HAPROXY.format(port=port, policy=self.router, retries=hold or 3) + servers)
+            path.write_text(HAPROXY.format(path=path, port=port, policy=self.router, retries=hold or 3) + servers)
             program = os.environ.get("SKEIN_HAPROXY", "/usr/sbin/haproxy")
             process = self.enter_context(subprocess.Popen([program, "-q", "-db", "-f", path]))
             self.callback(process.kill)
@@ -85,13 +91,24 @@ class Run(contextlib.ExitStack):
             self.pids.append(process.pid)
             self.clients.ports.append(port)
 
+    def retire(self, *indices):
+        """Takes endpoints out of the configuration, as the last step of a deployment does."""
+        if self.cluster:
+            kept = [e for i, e in enumerate(self.spec["endpoints"]) if i not in indices]
+            apply(self.cluster, backend("app", **{**self.spec, "endpoints": kept}))
+        for path in Path(self.folder).glob("*.cfg.sock"):
+            with socket.socket(socket.AF_UNIX) as admin:
+                admin.connect(str(path))
+                admin.sendall(";".join(f"set server app/s{i} state drain" for i in indices).encode() + b"\n")
+                admin.recv(4096)
+
     async def start(self, endpoints, check=False, limit=0, hold=0):
         self.endpoints = endpoints
         async with self.starting:
             for endpoint in endpoints:
                 endpoint.port = free_port()
                 await endpoint.start()
-            await asyncio.to_thread(self.start_skein if self.router == "skein" else self.start_haproxy,
+            await asyncio.to_thread(self.start_skein if self.router in ("skein", "turns") else self.start_haproxy,
                                     check, limit, hold)
         await asyncio.sleep(5 if check else 0.5)
         self.cpu_before = machine.cpu_ns(self.pids)
@@ -144,6 +161,30 @@ async def recovery(run, sick):
     return run.figures(results, 60)
 
 
+async def tight(run, seconds):
+    """Two endpoints are 80% busy, and the first returns 503 from the third second on."""
+    sick = Endpoint(capacity=2)
+    clients = await run.start([sick, Endpoint(capacity=2)])
+    results = asyncio.create_task(clients.send(62, 16))
+    await asyncio.sleep(3)
+    sick.status = 503
+    await asyncio.wait([results], timeout=seconds)
+    sick.status = 200
+    return run.figures(await results, run.share())
+
+
+async def cold(run):
+    """The new endpoints stand beside the old ones for 8 s, and then have to carry everything."""
+    new, old = many(2, capacity=4, delay=0.04), many(2, capacity=4, delay=0.04)
+    for endpoint in new:
+        endpoint.cold_requests = 150
+    clients = await run.start(new + old)
+    results = asyncio.create_task(clients.send(80, 18))
+    await asyncio.sleep(8)
+    await asyncio.to_thread(run.retire, 2, 3)
+    return run.figures(await results, run.share(2))
+
+
 async def restart(run):
     endpoint = Endpoint()
     clients = await run.start([endpoint], hold=10)
@@ -181,6 +222,16 @@ CELLS = {
     "heal-503": ("1 of 8 stops returning 503: seconds to regain its share",
                  lambda run: recovery(run, Endpoint(0, 503))),
     "heal-slow": ("1 of 8 stops being slow: seconds to regain its share", lambda run: recovery(run, Endpoint(0.5))),
+    "blip": ("2 are 80% busy, and 1 returns 503 for 1 s: % to it", lambda run: tight(run, 1)),
+    "lasting": ("The same, but the error lasts: % to it", lambda run: tight(run, 60)),
+    "cold": ("2 new ones are slow for 150 requests, and replace 2 old ones: % to them", cold),
+    "redirect": ("1 of 2 redirects at once, and the other takes 80 ms: % to the former",
+                 lambda run: shares(run, [Endpoint(status=307)], many(1, delay=0.08))),
+    "standby": ("2 of 3 fail checks and return 307: % to them",
+                lambda run: shares(run, many(2, status=307, check_status=503), many(1), check=True)),
+    "half-check": ("3 are 80% busy, and 2 fail only their checks: % to those",
+                   lambda run: shares(run, many(2, delay=0.06, capacity=3, check_status=404),
+                                      many(1, delay=0.06, capacity=3), check=True)),
     "healthy": ("8 are healthy: % to the first", lambda run: shares(run, many(1), many(7))),
     "down": ("2 of 3 fail checks and requests: % to them",
              lambda run: shares(run, many(2, delay=0, status=503, check_status=503), many(1), check=True)),

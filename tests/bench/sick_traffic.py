@@ -10,17 +10,20 @@ from dataclasses import dataclass
 
 HOST = "app.test"
 LONG_POLL_SECONDS = 5
+COLD_FACTOR = 5
 LARGE_BYTES = 300_000
 READ_BYTES = 4096  # by default, asyncio allocates 256 KiB for each read
 BROKEN = (OSError, EOFError)  # includes timeouts
 
 
 class Endpoint:
-    """Responds after `delay` seconds, to at most `capacity` requests at a time. A cell may change its attributes."""
+    """Responds with 200 after `delay` seconds, to at most `capacity` requests at a time, or immediately with another
+    status. A cell may change its attributes."""
 
     def __init__(self, delay=0.05, status=200, check_status=200, weight=1, capacity=100_000):
         self.delay, self.status, self.check_status, self.weight = delay, status, check_status, weight
         self.slots = asyncio.Semaphore(capacity)
+        self.cold_requests = 0  # the next ones are slow
         self.arrivals = []
         self.writers = set()
         self.port = self.server = None
@@ -39,9 +42,13 @@ class Endpoint:
         if path == b"/error":
             return 500
         self.arrivals.append(time.monotonic())
+        if self.status != 200:
+            return self.status
         async with self.slots:
-            await asyncio.sleep(LONG_POLL_SECONDS if path == b"/poll" else self.delay)
-        return self.status
+            self.cold_requests -= 1
+            delay = self.delay * (COLD_FACTOR if self.cold_requests >= 0 else 1)
+            await asyncio.sleep(LONG_POLL_SECONDS if path == b"/poll" else delay)
+        return 200
 
     async def serve(self, reader, writer):
         self.writers.add(writer)
