@@ -152,7 +152,7 @@ static void test_health_panic_and_slow_start(UNUSED void **state)
     assert_percent(2, 50);
     backend_set_health(backend, &given[2].addr, PROXY_HEALTH_DOWN, now_ms);
     send_from(100, 0, 0);
-    assert_percent(3, 25);
+    assert_in_range(got[3], PICKS - 3, PICKS); /* it is idle, so the others get only their trials */
     backend_set_health(backend, &given[2].addr, PROXY_HEALTH_UP, now_ms - 10000);
     backend_set_health(backend, &given[0].addr, PROXY_HEALTH_UP, now_ms);
     send_from(50, 50, 0);
