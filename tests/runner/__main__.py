@@ -18,7 +18,8 @@ from support.files import TOP
 HELP = {
     "quick": "the same as no option",
     "merge": "what every change must pass: all unit and process tests at a small size under ASan and UBSan, "
-             "the instruction and memory gates, failover, an upgrade from the latest release, and lint of changed files",
+             "the instruction and memory gates, failover, an upgrade from the latest release, "
+             "and lint of changed files",
     "ci": "adds the full sizes, TSan, all Kubernetes and browser tests, and lint of all files",
     "long": "adds slow tests, the latest release's own tests, four CPU hours of fuzzing, valgrind, bare Debian "
             "systems, a kubelet, clang, arm64, line coverage and 90 minutes of soak tests",
@@ -70,8 +71,8 @@ def report(run, args, status):
     if run.skipped and not shutil.which("micromamba"):
         print("To get micromamba, see https://mamba.readthedocs.io/ and put it into /usr/local/bin.")
     if args.mode == "quick":
-        print("Not run: most process tests (tests/runner/quick.ini lists those that ran), sanitizers, lint, the gates,\n"
-              "the Kubernetes controller and chart, upgrades from releases and full sizes. See --merge and --ci in --help.")
+        print("Not run: most process tests (tests/runner/quick.ini lists those that ran), sanitizers, lint,\n"
+              "the gates, the Kubernetes controller and chart, upgrades from releases and full sizes; see --help.")
     if status != 0:
         again = shlex.join([*(word for word in sys.argv[1:] if not word.endswith("-resume")), "--resume"])
         print(f"tests/run.sh: FAILED. To run what has not passed: tests/run.sh {again}")

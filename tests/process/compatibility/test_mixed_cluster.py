@@ -24,7 +24,8 @@ KINDS = {**dict.fromkeys(("routes", "backends", "endpoints", "tcproutes", "certi
          "policies": releases.FOURTH, "addresslists": releases.FOURTH}
 UNEXPORTED = ("certificates", "tokens")
 # An object that needs each version. The API refuses it while an older member runs.
-ADDITIONS = {releases.FOURTH: address_list("new", *ELSEWHERE), releases.FIFTH: backend("lenient", lenientResponses=True),
+ADDITIONS = {releases.FOURTH: address_list("new", *ELSEWHERE),
+             releases.FIFTH: backend("lenient", lenientResponses=True),
              "0.6.0": backend("continuing", sendContinue=True)}
 
 
