@@ -156,6 +156,9 @@ struct admin_ops {
      * and the checks that are under way. */
     void (*settled)(void *ctx, void (*callback)(void *arg), void *arg);
 
+    /* Whether a committed write waits for the disk, so that no read shows it yet. May be NULL. */
+    bool (*is_writing)(void *ctx);
+
     /* Whether the node needs further turns to compile its changes. Reading an object would do all
      * of that work immediately, so calls wait. May be NULL. */
     bool (*is_compiling)(void *ctx);

@@ -33,6 +33,7 @@ static void read_body(void *arg);
 static void write_try(struct write *write);
 static void begin_plan(struct write *write);
 static bool try_again(struct write *write);
+static void run_reserved(struct write *write, void (*done)(void *arg));
 
 struct write *write_new(struct call *call,
                         int (*prepare)(struct write *write, struct problem *problem,
@@ -587,9 +588,35 @@ static void mark_for_history(struct write *write)
     }
 }
 
+/* A prediction does not see the writes that wait for the disk, and they take effect first. */
+static bool must_await_others(const struct write *write)
+{
+    const struct view *view = &write->call->admin->view;
+    return write->strict && view->ops->is_writing != NULL && view->ops->is_writing(view->ctx);
+}
+
+/* The reservation keeps further writes back, so the wait also ends under a stream of them. */
+static void await_others(void *arg)
+{
+    struct write *write = arg;
+    if (is_over(write)) {
+        return;
+    }
+    if (must_await_others(write)) {
+        run_reserved(write, await_others);
+    } else {
+        begin_plan(write);
+    }
+}
+
 static void commit(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
+    if (must_await_others(write)) {
+        admin_slices_reset(&write->paused);
+        run_reserved(write, await_others);
+        return;
+    }
     if (write->paused.state == NULL) {
         mark_for_history(write);
         unreserve(write);

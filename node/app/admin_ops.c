@@ -489,6 +489,7 @@ const struct admin_ops node_admin_ops = {
     .check_host = op_check_host,
     .check_changes = op_check_changes,
     .settled = write_track_settled,
+    .is_writing = write_track_is_writing,
     .members = members_list,
     .cluster_warnings = cluster_warnings_op,
     .forget = op_forget,

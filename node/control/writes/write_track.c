@@ -100,6 +100,12 @@ void write_track_settled(void *ctx, void (*callback)(void *arg), void *arg)
     }
 }
 
+bool write_track_is_writing(void *ctx)
+{
+    const struct control *control = ctx;
+    return control->writes->writing != NULL;
+}
+
 void write_track_ended(void *ctx, uint64_t token, int rc, uint64_t seq)
 {
     struct control *control = ctx;

@@ -31,6 +31,9 @@ void write_track(struct control *control, uint64_t token, enum admin_ack ack, ad
 void write_track_ended(void *ctx, uint64_t token, int rc, uint64_t seq);
 void write_track_settled(void *ctx, void (*callback)(void *arg), void *arg);
 
+/* admin_ops.is_writing; ctx is the struct control. */
+bool write_track_is_writing(void *ctx);
+
 /* Ends all writes with RC_CLOSED. */
 void write_track_abort(struct control *control);
 

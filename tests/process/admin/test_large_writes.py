@@ -14,6 +14,7 @@ import pytest
 from support import client
 from support.api import backend, documents, route
 from support.cluster import Cluster
+from support.disk import Disk
 from support.guarded import never_open, open_route, protected_route
 from support.origin import Origin
 from support.size import sized
@@ -140,6 +141,35 @@ def test_strict_mode_holds_at_the_commit(pair, part):
         result = json.load(response)
     assert sorted([response.status, deletion.status]) == [200, 409], (result.get("detail"), deletion.text)
     assert stored(node, version) == (COUNT if response.status == 200 else 0)
+
+
+@pytest.mark.parametrize("deletes_first", [False, True])
+def test_strict_mode_sees_a_write_that_waits_for_the_disk(make_cluster, deletes_first):
+    """Each of the two writes is harmless alone. Together, they leave the route without its Backend."""
+    node = make_cluster(1, workers=1)[0]
+    disk = Disk(node)
+    node.start(env=disk.env).wait_ready()
+    node.api.apply(documents(backend("old", "192.0.2.1:80"), backend("new", "192.0.2.2:80"),
+                             route("a", "a.test", "old")))
+    writes = [("", route("a", "a.test", "new")), ("&delete=true", backend("new"))]
+    with contextlib.ExitStack() as stack:
+        stack.callback(disk.works)
+        disk.does("stall")
+        connections = []
+        for query, item in reversed(writes) if deletes_first else writes:
+            connections.append(stack.enter_context(contextlib.closing(
+                http.client.HTTPConnection("127.0.0.1", node.admin_port, timeout=60 * SLOW))))
+            connections[-1].request("POST", f"/v1/apply?strict=true{query}", documents(item))
+            for _ in range(2):  # the node has read the write when it has responded to two later requests
+                slices(node)
+        disk.works()
+        assert [connection.getresponse().status for connection in connections] == [200, 409]
+
+
+def test_strict_writes_end_under_a_stream_of_writes(pair):
+    with small_writes([pair[0]] * 4):
+        for number in range(5):
+            assert post(pair[0], "?strict=true", backend("strict", f"192.0.2.1:{80 + number}")).status == 200
 
 
 def test_a_precondition_holds_at_the_commit(pair):
