@@ -347,10 +347,6 @@ static int handshake(struct tls_engine *eng)
                        "the peer did not prove the shared key");
     }
     if (eng->role == TLS_SERVER && eng->session.lib != NULL) {
-        if (!tls_lib_admits(eng->ssl)) {
-            return err_set(failed(eng, TLS_FAILURE_CERT_EXPIRED), RC_PEER,
-                           "the client's certificate has expired since");
-        }
         tls_cert_unref(eng->session.cert);
         eng->session.cert = NULL;
     }

@@ -58,9 +58,8 @@ static inline X509 *tls_peer_certificate(const SSL *ssl)
     return own->hides_peer ? NULL : SSL_get0_peer_certificate(ssl);
 }
 
-/* After a handshake with a client: what a resumed session carries still holds. */
-bool tls_lib_admits(SSL *ssl);
-/* After one with a server: keep a ticket that TLS 1.2 renewed, of which no callback tells. */
+/* After a handshake with a server: keep a ticket that TLS 1.2 renewed, of which no callback tells.
+ */
 void tls_lib_connected(SSL *ssl);
 
 /* What engines read and write by: one serves all of a thread. NULL: no memory. */

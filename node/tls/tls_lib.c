@@ -271,14 +271,3 @@ void tls_lib_connected(SSL *ssl)
     tls_resume_clear(own->resume);
     own->resume->session = session;
 }
-
-bool tls_lib_admits(SSL *ssl)
-{
-    if (SSL_session_reused(ssl) != 1 || SSL_get_verify_result(ssl) != X509_V_OK) {
-        return true; /* a certificate that failed verification is no identity that could expire */
-    }
-    /* The library verified it when the ticket was made. What was revoked since has changed the
-     * policy, and with it the domain. */
-    const X509 *peer = SSL_get0_peer_certificate(ssl);
-    return peer == NULL || X509_cmp_current_time(X509_get0_notAfter(peer)) > 0;
-}

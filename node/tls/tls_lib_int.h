@@ -77,6 +77,9 @@ SSL_CTX *tls_lib_server(struct tls_lib *lib, const struct tls_policy *policy, bo
 
 /* For SSL_CTX_set_session_ticket_cb: stores the client's intermediates in its ticket. */
 int tls_ticket_add_chain(SSL *ssl, void *arg);
+/* Its counterpart declines a ticket whose chain or CRL has expired, so a full handshake follows. */
+SSL_TICKET_RETURN tls_ticket_check_chain(SSL *ssl, SSL_SESSION *session, const unsigned char *name,
+                                         size_t name_len, SSL_TICKET_STATUS status, void *arg);
 
 /* ---- tls_host.c ---- */
 

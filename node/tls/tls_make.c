@@ -292,7 +292,8 @@ static bool ask_client(struct tls_lib *lib, SSL_CTX *ctx, const struct tls_polic
     SSL_CTX_set_client_CA_list(ctx, names);
     SSL_CTX_set_cert_store(ctx, store); /* takes it */
     SSL_CTX_set_verify_depth(ctx, policy->verify_depth);
-    (void)SSL_CTX_set_session_ticket_cb(ctx, tls_ticket_add_chain, NULL, NULL); /* cannot fail */
+    /* This cannot fail. */
+    (void)SSL_CTX_set_session_ticket_cb(ctx, tls_ticket_add_chain, tls_ticket_check_chain, NULL);
     if (policy->client_auth == TLS_CLIENT_AUTH_UNVERIFIED) {
         SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, on_verify_any);
         SSL_CTX_set_cert_verify_callback(ctx, accept_any_chain, NULL);

@@ -4,12 +4,15 @@
 #include "node/tls/tls_recheck.h"
 
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "node/tls/tls_err.h"
 #include "node/tls/tls_lib_int.h"
 
+#include <endian.h>
 #include <openssl/ec.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
 
 /* ---- ciphers and groups ---- */
 
@@ -92,27 +95,105 @@ static enum tls_fit handshake_fit(SSL *ssl, const SSL_CTX *ctx, const struct tls
 
 /* ---- the client's chain ---- */
 
-/* OpenSSL puts only the client's own certificate in a ticket. The intermediates follow as
- * application data, unless they would make the next ClientHello too large. */
+/* OpenSSL puts only the client's own certificate in a ticket. The application data has the time at
+ * which the first certificate of the verified chain expires, and then the intermediates, unless
+ * they would make the next ClientHello too large. */
+enum { EXPIRY_BYTES = sizeof(uint64_t), CHAIN_BYTES_MAX = 8192 };
+
+/* In place of that time: the chain has failed verification, so it is no identity that expires. */
+static const uint64_t no_identity = UINT64_MAX;
+
+static uint64_t chain_expiry_s(const STACK_OF(X509) * chain)
+{
+    uint64_t first_s = INT64_MAX;
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        struct tm end;
+        if (ASN1_TIME_to_tm(X509_get0_notAfter(sk_X509_value(chain, i)), &end) != 1) {
+            return 0;
+        }
+        time_t end_s = timegm(&end);
+        first_s = MIN(first_s, end_s > 0 ? (uint64_t)end_s : 0);
+    }
+    return first_s;
+}
+
 int tls_ticket_add_chain(SSL *ssl, UNUSED void *arg)
 {
-    enum { CHAIN_BYTES_MAX = 8192 };
     const STACK_OF(X509) *chain = SSL_get_peer_cert_chain(ssl);
     const X509 *leaf = SSL_get0_peer_certificate(ssl);
-    if (leaf == NULL || sk_X509_num(chain) <= 0) {
+    if (leaf == NULL || SSL_session_reused(ssl) == 1) {
         return 1; /* a resumed session keeps the data of its previous ticket */
     }
-    unsigned char bytes[CHAIN_BYTES_MAX];
-    unsigned char *end = bytes;
+    unsigned char bytes[EXPIRY_BYTES + CHAIN_BYTES_MAX];
+    bool is_verified = SSL_get_verify_result(ssl) == X509_V_OK;
+    uint64_t expiry =
+        htobe64(is_verified ? chain_expiry_s(SSL_get0_verified_chain(ssl)) : no_identity);
+    memcpy(bytes, &expiry, EXPIRY_BYTES);
+    unsigned char *end = bytes + EXPIRY_BYTES;
     int room = CHAIN_BYTES_MAX - MAX(i2d_X509(leaf, NULL), 0);
     for (int i = 0; i < sk_X509_num(chain); i++) {
         int len = i2d_X509(sk_X509_value(chain, i), NULL);
         if (len <= 0 || len > room || i2d_X509(sk_X509_value(chain, i), &end) != len) {
-            return 1;
+            end = bytes + EXPIRY_BYTES;
+            break;
         }
         room -= len;
     }
     return SSL_SESSION_set1_ticket_appdata(SSL_get_session(ssl), bytes, (size_t)(end - bytes));
+}
+
+/* Only a verification can tell which of several CRLs applies, so any expired one counts. */
+static bool has_expired_crl(const SSL *ssl, const X509 *leaf)
+{
+    const struct tls_session *own = SSL_get_app_data(ssl);
+    X509_STORE *store = SSL_CTX_get_cert_store(SSL_get_SSL_CTX(ssl));
+    if ((X509_VERIFY_PARAM_get_flags(X509_STORE_get0_param(store)) & X509_V_FLAG_CRL_CHECK) == 0) {
+        return false;
+    }
+    X509_STORE_CTX *lookup = X509_STORE_CTX_new_ex(own->lib->libctx, NULL);
+    bool has_expired = lookup == NULL || X509_STORE_CTX_init(lookup, store, NULL, NULL) != 1;
+    STACK_OF(X509_CRL) *lists =
+        has_expired ? NULL : X509_STORE_CTX_get1_crls(lookup, X509_get_issuer_name(leaf));
+    for (int i = 0; i < sk_X509_CRL_num(lists); i++) {
+        const ASN1_TIME *end = X509_CRL_get0_nextUpdate(sk_X509_CRL_value(lists, i));
+        has_expired |= end != NULL && X509_cmp_current_time(end) <= 0;
+    }
+    sk_X509_CRL_pop_free(lists, X509_CRL_free);
+    X509_STORE_CTX_free(lookup);
+    return has_expired;
+}
+
+/* Only time can invalidate a ticket's chain: a revocation changes the policy, and so the keys. */
+static bool has_expired_identity(const SSL *ssl, SSL_SESSION *session)
+{
+    const X509 *leaf = SSL_SESSION_get0_peer(session);
+    if (leaf == NULL) {
+        return false;
+    }
+    void *data = NULL;
+    size_t len = 0;
+    uint64_t expiry = INT64_MAX; /* a ticket of version 0.5 has no data */
+    (void)SSL_SESSION_get0_ticket_appdata(session, &data, &len); /* cannot fail */
+    if (len >= EXPIRY_BYTES) {
+        memcpy(&expiry, data, EXPIRY_BYTES);
+        expiry = be64toh(expiry);
+    }
+    if (expiry == no_identity) {
+        return false;
+    }
+    return expiry <= time_wall_ms() / 1000 ||
+           X509_cmp_current_time(X509_get0_notAfter(leaf)) <= 0 || has_expired_crl(ssl, leaf);
+}
+
+SSL_TICKET_RETURN tls_ticket_check_chain(SSL *ssl, SSL_SESSION *session,
+                                         UNUSED const unsigned char *name, UNUSED size_t name_len,
+                                         SSL_TICKET_STATUS status, UNUSED void *arg)
+{
+    if ((status != SSL_TICKET_SUCCESS && status != SSL_TICKET_SUCCESS_RENEW) ||
+        has_expired_identity(ssl, session)) {
+        return SSL_TICKET_RETURN_IGNORE_RENEW;
+    }
+    return status == SSL_TICKET_SUCCESS ? SSL_TICKET_RETURN_USE : SSL_TICKET_RETURN_USE_RENEW;
 }
 
 /* Returns the intermediates that the client has sent, or NULL without memory. */
@@ -125,7 +206,12 @@ static STACK_OF(X509) * copy_intermediates(const struct tls_lib *lib, const SSL 
     void *data = NULL;
     size_t len = 0;
     (void)SSL_SESSION_get0_ticket_appdata(SSL_get_session(ssl), &data, &len); /* cannot fail */
-    for (const unsigned char *at = data; chain != NULL && len != 0;) {
+    if (len <= EXPIRY_BYTES) {
+        return chain;
+    }
+    len -= EXPIRY_BYTES;
+    for (const unsigned char *at = (unsigned char *)data + EXPIRY_BYTES;
+         chain != NULL && len != 0;) {
         const unsigned char *start = at;
         X509 *x509 = X509_new_ex(lib->libctx, NULL);
         if (d2i_X509(&x509, &at, (long)len) == NULL || sk_X509_push(chain, x509) <= 0) {

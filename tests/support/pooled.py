@@ -156,6 +156,11 @@ class HttpClient:
         self.session = self.peer.link.ticket() if self.protocol == "h3" else self.sock.session
         self.close()
 
+    def renew(self, identity):
+        """Presents this certificate in later handshakes."""
+        self.identity = identity
+        _load(self.context, identity)
+
     def close(self):
         if self.peer is not None:
             self.peer.close()

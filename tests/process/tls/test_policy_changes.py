@@ -5,6 +5,7 @@ import itertools
 import json
 import ssl
 import subprocess
+import time
 from ipaddress import ip_address
 
 import pytest
@@ -174,6 +175,30 @@ def test_a_certificate_is_verified_against_the_new_cas_and_crl(host, resumed):
     assert_closed(ann)
 
 
+def test_expiry_ends_resumption_but_no_open_connection(site, host):
+    life = 2 + 2 * SLOW
+    over = time.time() + life
+    brief_issuer = issue("brief issuer", ROOT, ca=True, expires=life)
+    site.apply(host.route(mtls()), host.route(mtls(crl=crl(ROOT) + crl(ISSUER, expires=life)), "crl.site.test", "b"),
+               host.route(mtls(crl=crl(ROOT, expires=life) + crl(ISSUER)), "root-crl.site.test", "c"))
+
+    def connect(name, identity):
+        options = {"nodes": [site.owner], "host": name, "identity": identity, "resumed": True}
+        return host.connect(("h1",), **options) + host.connect(("h1",), version=TLS12, **options)
+
+    expiring = connect(host.name, issue("brief", ISSUER, expires=life)) + connect(host.name, issue("x", brief_issuer))
+    listed, lasting = connect("crl.site.test", ANN), connect("root-crl.site.test", ANN)
+    until(lambda: time.time() > over + 1, "the certificates and CRLs expire", life + 5)
+    assert_stay(expiring + listed)
+    for client in expiring + listed + lasting:
+        client.resume()
+    for client in expiring:
+        client.renew(BOB)
+        assert (client.ask(), client.is_resumed, client.fields["x-client"]) == (200, False, "SUCCESS /CN=bob")
+    assert_closed(listed)
+    assert [(client.ask(), client.is_resumed) for client in lasting] == [(200, True)] * 2
+
+
 def test_an_identity_lasts_only_while_the_policy_vouches_for_it(site, host):
     def routes(tls):
         verified = {"values": [{"name": "%{cert.verify}", "value": "SUCCESS"}]}
@@ -234,6 +259,16 @@ def test_a_protocol_that_the_host_no_longer_offers_ends_gracefully(host):
         client.peer.until(lambda peer=client.peer: peer.goaway is not None)
         if isinstance(client.peer, h2.Peer):
             assert client.ask() == 200 and client.is_http1
+
+
+def test_a_client_without_the_name_gets_421_while_the_policies_differ(site, host):
+    site.apply(host.route(), host.route(host=f"other-{host.name}", label="b"))
+    clients = host.connect(("h1",), name=None) + host.connect(("h2",), name=f"other-{host.name}")
+    host.set({"profile": "Modern"})
+    for _ in ("open", "new"):
+        for client in clients:
+            assert client.ask() == 421, str(client)
+            client.close()
 
 
 def test_other_hosts_keep_their_421(site, host):
