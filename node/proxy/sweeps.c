@@ -18,6 +18,7 @@
 #include "node/proxy/upstream/mux.h"
 #include "node/proxy/upstream/upstream.h"
 #include "node/proxy/worker/proxy_int.h"
+#include "node/proxy/worker/successor.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -328,18 +329,6 @@ void proxy_listener_set_greeting(struct listener_port *port, enum proxy_greeting
     }
 }
 
-/* Whether the Listener of a closed port accepts the same client on another socket. */
-static bool has_successor(const struct listener_slot *slot, const struct client *client)
-{
-    struct addr local;
-    if (!slot->port->accepts_queued || !io_local_addr(client->sock.fd, &local)) {
-        return false;
-    }
-    local = addr_unmapped(&local);
-    const struct listener_port *port = listener_port_successor(slot->port, &local);
-    return port != NULL && reads_header_alike(client, slot->acceptor.greeting, port->greeting);
-}
-
 /* Closing an idle connection can lose a request, so a client that may stay gets one more. */
 static void drain_slot(struct worker *worker, const struct listener_slot *slot)
 {
@@ -351,7 +340,7 @@ static void drain_slot(struct worker *worker, const struct listener_slot *slot)
         if (conn->acceptor != &slot->acceptor) {
             continue;
         }
-        if (client != NULL && has_successor(slot, client)) {
+        if (client != NULL && successor_of_socket(&slot->acceptor, client->sock.fd) != NULL) {
             client_drain_relayed(client, false);
         } else {
             conn->ops->drain(conn, true);

@@ -373,6 +373,24 @@ static uint64_t table_id(const struct route *route)
     return route->host->table != NULL ? route->host->table->id : 0;
 }
 
+/* Whether the clients of every address of `old` reach `table` instead. */
+static bool takes_over(const struct route_table *table, const struct route_table *old)
+{
+    if (table == NULL || old == NULL || table_is_https(table) != table_is_https(old)) {
+        return false;
+    }
+    size_t taken = 0;
+    for (size_t i = 0; i < old->address_count; i++) {
+        const struct addr *addr = &old->addresses[i].config.addr;
+        bool is_taken = false;
+        for (size_t j = 0; j < table->address_count; j++) {
+            is_taken |= addr_compare(&table->addresses[j].config.addr, addr) == 0;
+        }
+        taken += is_taken;
+    }
+    return taken != 0 && taken == old->address_count;
+}
+
 static struct verdict judge_successor(const struct routing *after, const struct route *old,
                                       const struct object *object)
 {
@@ -382,6 +400,10 @@ static struct verdict judge_successor(const struct routing *after, const struct 
         return (struct verdict){.outage = "no Shard would give the route a host"};
     }
     for (const struct route *at = route; at != NULL; at = route_next_table(at)) {
+        if (takes_over(at->host->table, old->host->table)) {
+            route = at;
+            break;
+        }
         route = table_id(at) == table_id(old) ? at : route;
     }
     const struct route_table *table = route->host->table;

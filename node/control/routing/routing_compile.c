@@ -936,12 +936,13 @@ static void review_marks(struct routing *routing)
 
 static void flush_commit(struct routing *routing)
 {
+    struct retired_port *retired = tables_retire_ports(routing);
     if (routing->proxy != NULL) { /* hosts that only move to other owners change one by one */
         (routing->objects_changed ? proxy_commit : proxy_commit_independent)(routing->proxy);
     }
     routing->objects_changed = routing->hosts_wait;
     log_foreign(routing);
-    tables_close_ports(routing);
+    tables_close_ports(routing, retired);
     routing_tcp_flush(routing);
     tables_open_ports(routing);
     if (routing->proxy != NULL && routing->live == NULL) {

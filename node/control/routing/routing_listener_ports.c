@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "node/control/compile/compile.h"
 #include "node/control/routing/routing_int.h"
+#include "node/proxy/api/proxy_succession.h"
 #include "proto/claims.h"
 
 #include <errno.h>
@@ -213,27 +214,50 @@ static void keep_address(const struct route_table *table, struct listener_addres
     }
 }
 
-/* Between a wildcard and a specific address, the new socket opens first, so that the clients of
- * both find no closed port. */
-static void close_address(struct routing *routing, const struct route_table *table,
-                          const struct listener_address *old)
+struct retired_port {
+    struct retired_port *next;
+    const struct route_table *table;
+    struct listener_address address; /* the hop port has no configuration here */
+};
+
+static void retire(struct retired_port **list, const struct route_table *table,
+                   struct listener_address address)
 {
-    char text[ADDR_TEXT_MAX];
+    struct retired_port *item = mem_new(sizeof(*item));
+    *item = (struct retired_port){*list, table, address};
+    *list = item;
+    proxy_listener_retire(address.port);
+}
+
+static bool is_hop(const struct retired_port *item)
+{
+    return item->address.config.addr.sa.sa_family == AF_UNSPEC;
+}
+
+static bool replaces(const struct listener_address *address, const struct retired_port *list)
+{
+    while (list != NULL &&
+           (is_hop(list) || !addrs_overlap(&address->config.addr, &list->address.config.addr))) {
+        list = list->next;
+    }
+    return list != NULL;
+}
+
+/* These open before the retired ports close, so that the clients of both find no closed port. */
+static void open_successors(struct routing *routing, const struct route_table *table,
+                            const struct retired_port *retired)
+{
     for (size_t i = 0; i < table->address_count; i++) {
         struct listener_address *next = &table->addresses[i];
         struct err_info err = {0};
-        if (next->port == NULL && addrs_overlap(&next->config.addr, &old->config.addr) &&
-            addr_compare(&next->config.addr, &old->config.addr) != 0) {
+        if (next->port == NULL && replaces(next, retired)) {
             (void)open_address(routing, table, next, &err); /* open_addresses reports a failure */
         }
     }
-    proxy_listener_close(old->port);
-    routing->tables.ports_changed = true;
-    log_info("a Listener closed an address", "listener=%s address=%s", table->name,
-             addr_format(&old->config.addr, text));
 }
 
-static void decide(struct routing *routing, struct route_table *table)
+static void decide(struct routing *routing, struct route_table *table,
+                   struct retired_port **retired)
 {
     const Skein__ListenerSpec *spec = table_spec(table);
     struct listener_address *old = table->addresses;
@@ -263,23 +287,47 @@ static void decide(struct routing *routing, struct route_table *table)
     }
     for (size_t i = 0; i < old_count; i++) {
         if (old[i].port != NULL) {
-            close_address(routing, table, &old[i]);
+            retire(retired, table, old[i]);
         }
+    }
+    if (table->hop != NULL && !table_is_https(table)) {
+        retire(retired, table, (struct listener_address){.port = table->hop});
+        table->hop = NULL;
     }
     mem_free(old);
 }
 
-void tables_close_ports(struct routing *routing)
+struct retired_port *tables_retire_ports(struct routing *routing)
 {
+    struct retired_port *retired = NULL;
     struct route_tables *tables = &routing->tables;
     tcp_claims_sort(routing);
     tables->marked = tables->marked || routing->tcp.marked != NULL;
     if (!tables->marked || (routing->live != NULL ? routing->live : routing)->proxy == NULL) {
-        return;
+        return NULL;
     }
     HASH_SORT(tables->by_name, compare_tables);
     for (struct route_table *table = tables->by_name; table != NULL; table = table->hh.next) {
-        decide(routing, table);
+        decide(routing, table, &retired);
+    }
+    for (struct route_table *table = tables->by_name; table != NULL; table = table->hh.next) {
+        open_successors(routing, table, retired);
+    }
+    return retired;
+}
+
+void tables_close_ports(struct routing *routing, struct retired_port *retired)
+{
+    for (struct retired_port *next = NULL; retired != NULL; retired = next) {
+        char text[ADDR_TEXT_MAX];
+        next = retired->next;
+        proxy_listener_close(retired->address.port);
+        if (!is_hop(retired)) {
+            routing->tables.ports_changed = true;
+            log_info("a Listener closed an address", "listener=%s address=%s", retired->table->name,
+                     addr_format(&retired->address.config.addr, text));
+        }
+        mem_free(retired);
     }
 }
 

@@ -62,11 +62,7 @@ static void use_certs(struct routing *routing, struct route_table *table)
 static void publish_certs(struct routing *routing, struct route_table *table)
 {
     if (!table_is_https(table)) {
-        if (table->hop != NULL) {
-            proxy_listener_close(table->hop);
-            table->hop = NULL;
-        }
-        return;
+        return; /* tables_retire_ports ends its hop port, which serves until the commit */
     }
     struct tls_cert *usable[LISTENER_CERTIFICATES_MAX] = {0};
     struct tls_cert *fallback = NULL;

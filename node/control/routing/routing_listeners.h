@@ -122,8 +122,10 @@ MUST_CHECK int host_publish(struct routing *routing, struct host *host, host_set
 
 /* ---- routing_listener_ports.c ---- */
 
-/* Decides who gets each port and closes the rest. Call it before routing_tcp_flush. */
-void tables_close_ports(struct routing *routing);
+/* Decides who gets each port, before the commit. tables_close_ports takes the result after the
+ * commit, and before routing_tcp_flush. */
+struct retired_port *tables_retire_ports(struct routing *routing);
+void tables_close_ports(struct routing *routing, struct retired_port *retired);
 /* Call it after routing_tcp_flush, which may free a port. */
 void tables_open_ports(struct routing *routing);
 /* Schedules another attempt for the addresses that are not open. */

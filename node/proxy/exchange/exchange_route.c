@@ -12,6 +12,7 @@
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/exchange/tls_changes.h"
 #include "node/proxy/log/access_log.h"
+#include "node/proxy/log/tls_info.h"
 #include "node/proxy/match/exchange_match.h"
 #include "node/proxy/route/local_copy.h"
 #include "node/proxy/sticky/affinity.h"
@@ -19,6 +20,7 @@
 #include "node/proxy/worker/challenges.h"
 #include "node/proxy/worker/host_tally.h"
 #include "node/proxy/worker/proxy_int.h"
+#include "node/proxy/worker/successor.h"
 
 static uint32_t or_default(uint32_t value, uint32_t fallback)
 {
@@ -362,6 +364,52 @@ match:
     return REASON_NONE;
 }
 
+/* The acceptor of the request's connection if the request has failed to match in its table, and its
+ * Listener has given up the address. Otherwise NULL. */
+static const struct acceptor *retired_acceptor(const struct exchange *exchange,
+                                               const struct exchange_request *request)
+{
+    if (request->table == PROXY_TABLE_DEFAULT || exchange->rule != NULL ||
+        exchange->trace != NULL || request->arrival == ARRIVED_NOTED) {
+        return NULL;
+    }
+    /* A connection names its listener by the text within its acceptor. */
+    const struct acceptor *acceptor =
+        (const void *)(request->listener - offsetof(struct acceptor, text));
+    return acceptor->table == request->table && successor_is_needed(acceptor) ? acceptor : NULL;
+}
+
+/* A table without a Listener has no routes, so its 404 would be wrong. The listener that now has
+ * the address serves the request if it would have accepted the connection. */
+static __attribute__((noinline, cold)) enum reason
+route_by_successor(struct exchange *exchange, const struct exchange_request *request,
+                   struct exchange_answer *answer)
+{
+    static const char cause[] = "The connection's Listener no longer has this address";
+    const struct acceptor *acceptor = retired_acceptor(exchange, request);
+    if (acceptor == NULL) {
+        return REASON_NO_ROUTE;
+    }
+    struct addr peer, local = {0};
+    const struct acceptor *next = NULL;
+    exchange->client->ops->local(exchange->client, &local);
+    if (exchange->client->ops->peer(exchange->client, &peer)) {
+        next = successor_of_client(acceptor, &peer, &local,
+                                   request->tls != NULL ? request->tls->server_name : NULL);
+    }
+    if (next == NULL) {
+        access_note(exchange, ACCESS_ITEM_CAUSE, cause, strlen(cause));
+        exchange->client->ops->reconnect(exchange->client, true);
+        return REASON_CLOSED;
+    }
+    if (next->table == request->table) {
+        return REASON_NO_ROUTE;
+    }
+    struct exchange_request moved = *request;
+    moved.table = next->table;
+    return exchange_route(exchange, &moved, answer); /* at most once, because the table differs */
+}
+
 enum reason exchange_route(struct exchange *exchange, const struct exchange_request *request,
                            struct exchange_answer *answer)
 {
@@ -380,7 +428,7 @@ enum reason exchange_route(struct exchange *exchange, const struct exchange_requ
     }
     if (reason != REASON_NONE) {
         filters_on_refusal(exchange, request, reason);
-        return reason;
+        return reason == REASON_NO_ROUTE ? route_by_successor(exchange, request, answer) : reason;
     }
     const struct rule *rule = exchange->rule;
     reason = admit(exchange, request, &path, base, answer);

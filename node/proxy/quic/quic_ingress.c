@@ -44,7 +44,7 @@ static const struct quic_listener_match *match_listener(struct worker *worker,
     }
     for (struct listener_port *port = proxy->listener_ports; port != NULL; port = port->next) {
         unsigned rank = match_rank(&port->config.addr, local, false);
-        if (port->kind != LISTENER_PORT_HOP && rank > best) {
+        if (port->kind != LISTENER_PORT_HOP && !port->is_waiting && rank > best) {
             best = rank;
             match->acceptor = &port->slots[worker->io.idx].acceptor;
             match->listener = port;

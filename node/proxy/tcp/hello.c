@@ -18,6 +18,7 @@
 #include "node/proxy/worker/challenges.h"
 #include "node/proxy/worker/host_tally.h"
 #include "node/proxy/worker/proxy_int.h"
+#include "node/proxy/worker/successor.h"
 
 #include <errno.h>
 #include <unistd.h>
@@ -273,9 +274,30 @@ static bool refuse_blocked(struct worker *worker, const struct arrival *arrival)
     return reason != REASON_NONE;
 }
 
+/* A commit may have moved the host to the Listener that takes over this connection's address. */
+static struct acceptor *follow_host(struct worker *worker, const struct arrival *arrival)
+{
+    char text[ADDR_TEXT_MAX];
+    const char *name = arrival->server_name;
+    const char *address = hello_address(name, arrival->fd, arrival->local, text);
+    struct acceptor *next = successor_of_socket(arrival->acceptor, arrival->fd);
+    bool has_moved = next != NULL &&
+                     server_name_host(&worker->catalog->hosts, arrival->acceptor->table, name,
+                                      address) == NULL &&
+                     server_name_host(&worker->catalog->hosts, next->table, name, address) != NULL;
+    return has_moved ? next : arrival->acceptor;
+}
+
 /* What is said in the hello decides. */
 static void decide(struct worker *worker, const struct arrival *arrival)
 {
+    struct arrival moved;
+    if (UNLIKELY(successor_is_needed(arrival->acceptor))) {
+        worker_online(worker);
+        moved = *arrival;
+        moved.acceptor = follow_host(worker, arrival);
+        arrival = &moved;
+    }
     if (UNLIKELY(may_block_clients(worker, worker_settings(worker))) &&
         refuse_blocked(worker, arrival)) {
         return;

@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/api/proxy_explain.h"
+#include "node/proxy/api/proxy_succession.h"
 #include "node/proxy/io/listen.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/log/shake.h"
@@ -16,6 +17,9 @@
 #include "node/proxy/tcp/tcp_port.h"
 #include "node/proxy/worker/proxy_int.h"
 
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
 #include <unistd.h>
 
 enum { RANGE_WORKERS_MAX = 8 }; /* for one port of a range; a new client wakes each of them */
@@ -238,14 +242,28 @@ void listener_port_discard(struct listener_port *port)
     port_free(port);
 }
 
+static bool overlaps_retired(const struct listener_port *port)
+{
+    for (const struct listener_port *at = port->proxy->listener_ports; at != NULL; at = at->next) {
+        if (at->is_retired && at->kind != LISTENER_PORT_HOP &&
+            addrs_overlap(&at->config.addr, &port->config.addr)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void publish(struct listener_port *port)
 {
     struct proxy *proxy = port->proxy;
+    port->is_waiting = port->kind != LISTENER_PORT_HOP && overlaps_retired(port);
     port->next = proxy->listener_ports;
     proxy->listener_ports = port;
     proxy->listeners_version++;
     proxy->shared_ports += port->kind == LISTENER_PORT_SHARED;
-    listener_port_start(port);
+    if (!port->is_waiting) {
+        listener_port_start(port);
+    }
 }
 
 bool listener_ports_overlap(const struct listener_port *list, const struct addr *addr)
@@ -289,6 +307,35 @@ static int open_sockets(struct listener_port *port, enum io_bind where, bool sha
     return rc;
 }
 
+static struct listener_port *find_retired(const struct proxy *proxy, const struct addr *addr)
+{
+    struct listener_port *port = proxy->listener_ports;
+    while (port != NULL && !(port->is_retired && port->kind == LISTENER_PORT_SOCKET &&
+                             addr_compare(&port->config.addr, addr) == 0)) {
+        port = port->next;
+    }
+    return port;
+}
+
+/* The sockets stay open, so that no client finds a closed port. The port is freed on failure. */
+static int inherit_sockets(struct listener_port *port, struct listener_port *retired,
+                           struct err_info *err)
+{
+    for (size_t i = 0; i < socket_count(port); i++) {
+        port->fds[i] = port->slots[i].acceptor.fd = fcntl(retired->fds[i], F_DUPFD_CLOEXEC, 0);
+        if (port->fds[i] < 0) {
+            int rc = err_set(err, RC_IO, "cannot take over a socket: %s", strerror(errno));
+            while (i > 0) {
+                (void)close(port->fds[--i]);
+            }
+            port_free(port);
+            return rc;
+        }
+    }
+    retired->has_heir = true;
+    return RC_OK;
+}
+
 static struct acceptor *acceptor_of(struct shared_socket *socket, size_t worker)
 {
     return &CONTAINER_OF(socket, struct listener_port, socket)->slots[worker].acceptor;
@@ -328,7 +375,7 @@ int listener_port_bind(struct proxy *proxy, struct tcp_port *tcp, const struct t
         binding->is_of_range && inherited_count(proxy->inherited, addr, SOCK_STREAM) <= 1;
     if (is_of_range &&
         range_budget_take(&proxy->ranges, proxy->inherited, addr, SOCK_STREAM, err) != RC_OK) {
-        return RC_BUSY;
+        return RC_FULL;
     }
     struct listener_port *port =
         port_new(proxy, LISTENER_PORT_TCP, &(const struct proxy_listener){.addr = *addr});
@@ -381,8 +428,13 @@ int proxy_listener_open(struct proxy *proxy, const struct proxy_listener *config
     }
     struct listener_port *port = port_new(proxy, kind, config);
     bool shared = listener_ports_overlap(proxy->listener_ports, &config->addr);
-    int rc =
-        kind == LISTENER_PORT_SOCKET ? open_sockets(port, IO_BIND_ANYWHERE, shared, err) : RC_OK;
+    struct listener_port *retired = find_retired(proxy, &config->addr);
+    int rc = RC_OK;
+    if (retired != NULL) {
+        rc = inherit_sockets(port, retired, err);
+    } else if (kind == LISTENER_PORT_SOCKET) {
+        rc = open_sockets(port, IO_BIND_ANYWHERE, shared, err);
+    }
     if (rc != RC_OK) {
         return rc;
     }
@@ -453,28 +505,49 @@ void listener_ports_reclaim(struct proxy *proxy)
     free_closed(proxy, false);
 }
 
-const struct listener_port *listener_port_successor(const struct listener_port *port,
-                                                    const struct addr *addr)
+void proxy_listener_retire(struct listener_port *port)
+{
+    port->is_retired = true;
+}
+
+/* Whether a port that stays takes some of the clients of a closed one. */
+static bool is_continued(const struct listener_port *port)
 {
     for (const struct listener_port *at = port->proxy->listener_ports; at != NULL; at = at->next) {
-        if (at->kind != LISTENER_PORT_HOP && at->config.table == port->config.table &&
-            at->config.tls == port->config.tls && addrs_overlap(&at->config.addr, addr)) {
-            return at;
+        if (at->kind != LISTENER_PORT_HOP && !at->is_retired &&
+            at->config.tls == port->config.tls &&
+            addrs_overlap(&at->config.addr, &port->config.addr)) {
+            return true;
         }
     }
-    return NULL;
+    return false;
+}
+
+static void start_waiting(struct proxy *proxy)
+{
+    for (struct listener_port *at = proxy->listener_ports; at != NULL; at = at->next) {
+        if (at->is_waiting && !overlaps_retired(at)) {
+            at->is_waiting = false;
+            proxy->listeners_version++;
+            listener_port_start(at);
+        }
+    }
 }
 
 void proxy_listener_close(struct listener_port *port)
 {
     struct proxy *proxy = port->proxy;
     return_budget(port);
+    port->is_retired = true;
     unpublish(port);
-    if (port->kind == LISTENER_PORT_SOCKET) {
-        port->accepts_queued = listener_port_successor(port, &port->config.addr) != NULL;
+    if (port->kind != LISTENER_PORT_TCP) {
+        start_waiting(proxy);
+    }
+    if (port->kind == LISTENER_PORT_SOCKET && !port->has_heir) {
+        port->accepts_queued = is_continued(port);
     }
     /* Draining workers close their sockets themselves, and the next process may be using them. */
-    if (listener_port_has_socket(port) && !proxy->draining) {
+    if (listener_port_has_socket(port) && !port->has_heir && !proxy->draining) {
         for (size_t i = 0; i < socket_count(port); i++) {
             if (port->accepts_queued) {
                 inherited_refuse_new(port->fds[i]); /* new clients reach the overlapping socket */
@@ -532,7 +605,8 @@ struct acceptor *listener_dispatch(struct acceptor *acceptor, int fd)
     struct addr local = {0};
     for (struct listener_port *port = worker->proxy->listener_ports; port != NULL;
          port = port->next) {
-        if (port->kind != LISTENER_PORT_SHARED || addr_port(&port->config.addr) != acceptor->port) {
+        if (port->kind != LISTENER_PORT_SHARED || port->is_waiting ||
+            addr_port(&port->config.addr) != acceptor->port) {
             continue;
         }
         if (local.sa.sa_family == AF_UNSPEC && io_local_addr(fd, &local)) {

@@ -36,9 +36,13 @@ struct listener_port {
     struct listener_port *next_closed;
     struct proxy *proxy;
     enum listener_port_kind kind;
-    bool is_of_range;    /* it has one socket for all workers */
-    bool wanted;         /* scratch of tcp_port.c */
-    bool accepts_queued; /* when it closes, the workers first accept the clients that wait */
+    bool is_of_range;        /* it has one socket for all workers */
+    bool wanted;             /* scratch of tcp_port.c */
+    bool accepts_queued;     /* when it closes, the workers first accept the clients that wait */
+    bool has_heir;           /* another port has taken over its sockets */
+    _Atomic bool is_retired; /* it is closed, or closes after the current commit */
+    _Atomic bool
+        is_waiting; /* it takes no clients until the retired ports that it overlaps close */
     _Atomic uint16_t public_port;          /* the current value of config.public_port */
     _Atomic(enum proxy_greeting) greeting; /* the same for config.greeting */
     struct proxy_listener config;
@@ -64,10 +68,6 @@ MUST_CHECK int listener_port_bind(struct proxy *proxy, struct tcp_port *tcp,
                                   struct listener_port **ret_port, struct err_info *err);
 void listener_port_start(struct listener_port *port);
 void listener_port_discard(struct listener_port *port);
-
-/* For a closed port: an open one of the same Listener that overlaps `addr`, or NULL. */
-const struct listener_port *listener_port_successor(const struct listener_port *port,
-                                                    const struct addr *addr);
 
 /* Whether a socket in this list overlaps the address. */
 bool listener_ports_overlap(const struct listener_port *list, const struct addr *addr);

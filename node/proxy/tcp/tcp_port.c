@@ -291,6 +291,16 @@ static struct socket_change begin_change(struct proxy *proxy, uint16_t number)
 
 /* ---- ports ---- */
 
+void port_note_error(struct proxy_tcp_result *result, uint16_t port, int rc,
+                     const struct err_info *err)
+{
+    proxy_tcp_note_error(result, port, rc == RC_FULL ? RC_BUSY : rc, err);
+    if (rc == RC_FULL && result != NULL && strstr(result->err.text, err->text) == NULL) {
+        size_t len = strlen(result->err.text);
+        (void)snprintf(result->err.text + len, sizeof(result->err.text) - len, "; %s", err->text);
+    }
+}
+
 /* One call of tcp_port_set. */
 struct tcp_update {
     const struct proxy_tcp *routes;
@@ -309,7 +319,7 @@ static int set_port(struct proxy *proxy, uint16_t number, struct tcp_update *upd
     for (const struct proxy_tcp *at = update->routes; at != NULL; at = at->next) {
         struct tcp_entry *entry = &table->entries[table->count];
         int own = entry_init(entry, &change, at, &update->rules[table->count++], err);
-        proxy_tcp_note_error(at->result, number, own, err);
+        port_note_error(at->result, number, own, err);
         rc = own != RC_OK ? own : rc;
         any = any || entry->rule != NULL;
     }

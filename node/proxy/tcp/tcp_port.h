@@ -29,6 +29,11 @@ static inline bool tcp_ports_have(struct port_span ports, const struct acceptor 
 /* Returns the route's own addresses with this port (mem_free), or NULL if it has none. */
 struct addr *port_route_addrs(const struct proxy_tcp *route, uint16_t port);
 
+/* As proxy_tcp_note_error. RC_FULL means that a limit of port ranges refused the port. Its text is
+ * added to an earlier error, because it usually explains most of the closed ports. */
+void port_note_error(struct proxy_tcp_result *result, uint16_t port, int rc,
+                     const struct err_info *err);
+
 /* As proxy_tcp_set and proxy_tcp_remove. */
 MUST_CHECK int tcp_port_set(struct proxy *proxy, struct port_span ports,
                             const struct proxy_tcp *tcp, struct err_info *err);

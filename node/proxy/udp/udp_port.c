@@ -330,7 +330,7 @@ static int set_port(struct proxy *proxy, uint16_t port, const struct proxy_tcp *
     for (const struct proxy_tcp *at = routes; at != NULL; at = at->next) {
         struct udp_entry *entry = &table->entries[table->count];
         int own = entry_init(entry, proxy, port, at, &models[table->count++], err);
-        proxy_tcp_note_error(at->result, port, own, err);
+        port_note_error(at->result, port, own, err);
         rc = own != RC_OK ? own : rc;
         has_rule = has_rule || entry->rule != NULL;
     }

@@ -499,7 +499,7 @@ int datagram_group_open(struct proxy *proxy, const struct datagram_group_config 
     size_t count = inherited != 0 ? inherited : wanted;
     if (config->is_of_range && range_budget_take(&proxy->ranges, proxy->inherited, &config->addr,
                                                  SOCK_DGRAM, err) != RC_OK) {
-        return RC_BUSY;
+        return RC_FULL;
     }
     struct datagram_group *group = mem_new(sizeof(*group) + count * sizeof(struct datagram_reader));
     group->proxy = proxy;

@@ -97,6 +97,8 @@ def cases():
         (attached, thing("Listener", "side", **listener["spec"], namespaces=["x"]), False, "would not allow"),
         (attached, thing("Listener", "side", port=free_port()), False, "current port"),
         (attached, gold(listener), False, None),
+        ([listener, thing("Listener", "twin", **listener["spec"]),
+          route("r", "a.example.test", "b", listeners=["side", "twin"])], listener, True, None),
         ([], settings(admission={"deniedDomains": ["example.test"]}), False, "deny the host"),
         ([settings(admission={"ownership": "Shared"}), *rival], settings(), False, "path (Route other/r)"),
         ([], settings(endpointPolicy={"deny": ["127.0.0.0/8"]}), False, "no usable endpoint"),

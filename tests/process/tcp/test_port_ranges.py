@@ -181,8 +181,12 @@ def test_ranges_leave_descriptors_and_ephemeral_ports(make_cluster, sysctl, tmp_
     wrapper.write_text(f'#!/bin/sh\nulimit -n 2048\nexec {node.program} "$@"\n')
     wrapper.chmod(0o755)
     node.program = str(wrapper)
+    node.http_port = 6999
     node.start().wait_ready()
     sysctl("ipv4/ip_local_port_range", "7000 7399")
+    apply(node, machines("tcp", ONE), tcp_route("all", 6999, "tcp", endPort=7399))
+    assert "port 6999 for listen.http; port ranges may take only half" in status(node, "all")["message"]
+    node.api.delete("tcproutes", "all")
     apply(node, machines("udp", ONE, protocol="Udp"), udp_route("all", 7000, "udp", endPort=7399))
     assert "200 of 400 ports are not open" in status(node, "all", "udproutes")["message"]
     apply(node, *ranges(3001, 5999)[:2])

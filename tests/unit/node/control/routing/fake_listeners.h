@@ -5,6 +5,7 @@
 #define SKEIN_TESTS_UNIT_NODE_CONTROL_ROUTING_FAKE_LISTENERS_H
 
 #include "node/proxy/api/proxy_listener.h"
+#include "node/proxy/api/proxy_succession.h"
 
 int proxy_listener_open(struct proxy *proxy UNUSED, const struct proxy_listener *config UNUSED,
                         const struct proxy_peers *peers UNUSED,
@@ -36,6 +37,10 @@ void proxy_listener_set_certs(struct listener_port *hop UNUSED,
 
 void proxy_listener_set_greeting(struct listener_port *port UNUSED,
                                  enum proxy_greeting greeting UNUSED)
+{
+}
+
+void proxy_listener_retire(struct listener_port *port UNUSED)
 {
 }
 
