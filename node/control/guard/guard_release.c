@@ -66,7 +66,7 @@ static bool is_broken(struct proxy_verdict verdict, struct release_rules rules)
         return rules.counts_refusals;
     }
     return verdict.reason == VERDICT_EJECTED || verdict.reason == VERDICT_PROBATION ||
-           (verdict.reason == VERDICT_AVOIDED && verdict.symptom != SYMPTOM_SLOW);
+           verdict.symptom == SYMPTOM_FAILS || verdict.symptom == SYMPTOM_HANGS;
 }
 
 /* An endpoint that was edited later is the matter of that edit. */
@@ -166,7 +166,7 @@ void guard_release_evaluate(const struct guards *guards, const struct guard *gua
             verdict->is_worse = true;
             (void)snprintf(verdict->evidence, sizeof(verdict->evidence),
                            "Backend %s: %zu of %zu endpoints (%.0f%% of the weight) are broken, "
-                           "against %.0f%% before the change. The nodes avoid %s, because %s.",
+                           "against %.0f%% before the change. One is %s: %s.",
                            backend, damage.broken_count, damage.count, 100 * broken_share(&damage),
                            100 * before, endpoint_spec(endpoint_object(damage.culprit))->address,
                            verdict_cause(damage.verdict));

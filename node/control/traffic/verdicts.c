@@ -27,7 +27,7 @@ enum {
     SUBJECT_MAX = OBJECT_ID_MAX + 16,
 };
 
-/* An endpoint that this node has avoided lately. */
+/* An endpoint that has lately had a bad verdict on this node. */
 struct tracked_endpoint {
     UT_hash_handle hh;
     struct proxy_verdict verdict; /* the latest one that was worth a report */
@@ -81,6 +81,12 @@ static const char *own_name(const struct verdicts *verdicts)
     return member_with_id(core, gossip_origin(core).node)->name;
 }
 
+static bool is_worse(struct proxy_verdict verdict, struct proxy_verdict other)
+{
+    return verdict.reason != other.reason ? verdict.reason > other.reason
+                                          : verdict.symptom > other.symptom;
+}
+
 /* The worst verdict of this node on some addresses. False: it does not serve them. */
 static bool find_local(const struct verdicts *verdicts, const struct pool *pool,
                        const struct addr *addrs, size_t count, struct finding *ret_finding)
@@ -89,7 +95,7 @@ static bool find_local(const struct verdicts *verdicts, const struct pool *pool,
     for (size_t i = 0; pool->backend != NULL && i < count; i++) {
         struct proxy_verdict verdict;
         if (backend_verdict(pool->backend, &addrs[i], &verdict) &&
-            (!ret_finding->is_local || verdict.reason > ret_finding->verdict.reason)) {
+            (!ret_finding->is_local || is_worse(verdict, ret_finding->verdict))) {
             *ret_finding = (struct finding){.verdict = verdict, .is_local = true};
             (void)addr_format(&addrs[i], ret_finding->address);
         }
@@ -128,14 +134,14 @@ static void add_reports(const struct verdicts *verdicts, const char *id, const c
 {
     char subject[SUBJECT_MAX];
     json_t *reports = reports_about(verdicts->reports, subject_of(id, subject));
-    enum verdict_reason first = MAX(finding->verdict.reason + 1, VERDICT_AVOIDED);
+    enum verdict_reason first = finding->verdict.reason;
     for (enum verdict_reason reason = first; reports != NULL && reason <= VERDICT_PANIC; reason++) {
         for (enum verdict_symptom symptom = SYMPTOM_NONE; symptom < SYMPTOMS; symptom++) {
             const struct proxy_verdict verdict = {reason, symptom};
             char text[REPORT_TEXT_MAX];
             const json_t *nodes = json_object_get(reports, report_text(verdict, text));
             size_t at = strcmp(text_of(json_array_get(nodes, 0)), ignored) == 0;
-            if (at < json_array_size(nodes)) {
+            if (at < json_array_size(nodes) && is_worse(verdict, finding->verdict)) {
                 *finding = (struct finding){.verdict = verdict};
                 (void)snprintf(finding->node, sizeof(finding->node), "%s",
                                text_of(json_array_get(nodes, at)));
@@ -184,7 +190,7 @@ struct proxy_verdict verdicts_lasting(const struct verdicts *verdicts,
 /* ---- reporting ---- */
 
 /* The health check has its own way to the other nodes. */
-static bool is_penalty(struct proxy_verdict verdict)
+static bool is_worth_a_report(struct proxy_verdict verdict)
 {
     return (verdict.reason >= VERDICT_AVOIDED && verdict.reason <= VERDICT_EJECTED) ||
            verdict.symptom != SYMPTOM_NONE;
@@ -231,7 +237,7 @@ static void examine_backend(struct verdicts *verdicts, const char *name)
     struct routing_mark mark = routing_mark(verdicts->routing);
     for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
         struct finding finding;
-        if (find_local_of(verdicts, node, &finding) && is_penalty(finding.verdict)) {
+        if (find_local_of(verdicts, node, &finding) && is_worth_a_report(finding.verdict)) {
             track(verdicts, node->id, finding.verdict);
         }
     }
@@ -356,6 +362,7 @@ void verdicts_fill_status(const struct verdicts *verdicts, const struct object *
     }
 }
 
+/* Without `steps`, the endpoint is the only one, so no node avoids it. */
 static void explain_endpoint(const struct verdicts *verdicts, const char *backend, json_t *endpoint,
                              json_t *steps)
 {
@@ -368,10 +375,14 @@ static void explain_endpoint(const struct verdicts *verdicts, const char *backen
     const struct finding finding = find(verdicts, node);
     Skein__EndpointVerdict *message = to_message(&finding, node->host != NULL);
     (void)json_object_set_new(endpoint, "verdict", message_to_json(&message->base));
+    if (is_worth_a_report(finding.verdict) && json_object_get(endpoint, "message") == NULL) {
+        (void)json_object_set_new(endpoint, "message", json_string(message->message));
+    }
     mem_free(message->message);
     mem_free(message->node);
     mem_free(message);
-    if (is_penalty(finding.verdict)) {
+    if (finding.verdict.reason >= VERDICT_AVOIDED && is_worth_a_report(finding.verdict) &&
+        steps != NULL) {
         (void)json_array_append_new(
             steps, json_sprintf("penalty: %s%s avoids %s of Backend %s, because %s",
                                 finding.is_local ? "this node" : "node ",
@@ -387,9 +398,11 @@ void verdicts_explain(const struct verdicts *verdicts, json_t *explanation)
     for (size_t i = 0; i < json_array_size(backends); i++) {
         const json_t *backend = json_array_get(backends, i);
         const json_t *endpoints = json_object_get(backend, "endpoints");
+        const json_t *addresses = json_object_get(json_array_get(endpoints, 0), "addresses");
+        bool has_choice = json_array_size(endpoints) > 1 || json_array_size(addresses) > 1;
         for (size_t j = 0; j < json_array_size(endpoints); j++) {
             explain_endpoint(verdicts, text_at(backend, "backend"), json_array_get(endpoints, j),
-                             json_object_get(explanation, "steps"));
+                             has_choice ? json_object_get(explanation, "steps") : NULL);
         }
     }
 }

@@ -24,7 +24,7 @@ enum verdict_reason {
     VERDICT_REASONS,
 };
 
-/* What the latest requests to an endpoint with VERDICT_AVOIDED or VERDICT_PANIC have shown. */
+/* How the endpoint has lately been worse than the others, also if it still gets its requests. */
 enum verdict_symptom {
     SYMPTOM_NONE = 0,
     SYMPTOM_SLOW,
@@ -42,7 +42,7 @@ struct proxy_verdict {
 bool backend_verdict(const struct backend *backend, const struct addr *addr,
                      struct proxy_verdict *ret_verdict);
 
-/* Whether any endpoint has a verdict from VERDICT_AVOIDED to VERDICT_PANIC. */
+/* Whether any endpoint has a symptom, or a verdict from VERDICT_AVOIDED to VERDICT_PANIC. */
 bool backend_has_trouble(const struct backend *backend);
 
 /* The value of the metric's label, such as "connect_failed". */

@@ -257,7 +257,7 @@ void exchange_watch_head(struct exchange *exchange, const struct http_message *r
     if (exchange->has_source) {
         response_watch_cancel(watch);
     } else if (head->status / 100 != 2 || (exchange->is_stream && !exchange->grpc)) {
-        response_watch_end(watch, outcome_of_status(head->status), worker_now(exchange->worker));
+        response_watch_answer(watch, outcome_of_status(head->status), worker_now(exchange->worker));
     } else if (!exchange->grpc ||
                h1_find_named(head, response->bytes, grpc_status, strlen(grpc_status)) == NULL) {
         response_watch_head(watch);
@@ -272,7 +272,7 @@ void exchange_watch_end(struct exchange *exchange)
                           exchange->grpc_status == GRPC_RESOURCE_EXHAUSTED;
         outcome = has_failed ? OUTCOME_FAILURE : OUTCOME_NEUTRAL;
     }
-    response_watch_end(&exchange->watch, outcome, worker_now(exchange->worker));
+    response_watch_answer(&exchange->watch, outcome, worker_now(exchange->worker));
 }
 
 static void send_request(struct exchange *exchange, struct upstream_side *upstream)

@@ -32,11 +32,22 @@ static bool is_failing(const struct endpoint *endpoint)
     return outcomes_failures(endpoint) >= FAILURES_IN_A_ROW;
 }
 
-static bool is_less_loaded(struct contender rival, struct contender holder, uint64_t now_ms)
+enum counting { COUNT_ALL = 0, COUNT_QUEUED /* without requests that were overtaken */ };
+
+static double load_of(const struct endpoint *endpoint, enum counting counting, uint64_t now_ms)
 {
-    double rival_load = outcomes_load(rival.entry->endpoint, now_ms) + 1;
-    double holder_load = outcomes_load(holder.entry->endpoint, now_ms);
-    if (is_failing(holder.entry->endpoint) && !is_failing(rival.entry->endpoint)) {
+    double load = outcomes_load(endpoint, now_ms);
+    return counting == COUNT_QUEUED ? load - outcomes_overtaken(endpoint) : load;
+}
+
+static bool is_less_loaded(struct contender rival, struct contender holder, enum counting counting,
+                           uint64_t now_ms)
+{
+    bool holder_fails = is_failing(holder.entry->endpoint);
+    double rival_load = load_of(rival.entry->endpoint, counting, now_ms) + 1;
+    double holder_load =
+        load_of(holder.entry->endpoint, holder_fails ? COUNT_QUEUED : counting, now_ms);
+    if (holder_fails && !is_failing(rival.entry->endpoint)) {
         holder_load += failing_load;
     }
     return rival_load * holder.entry->weight * holder.share <=
@@ -79,7 +90,25 @@ static struct contender draw_rival(const struct endpoint_set *set, const struct 
     return (struct contender){0};
 }
 
-/* An endpoint that gives no successes may look idle for that very reason, so it takes no turns. */
+/* A rival has to win by both counts. All requests alone would flood a new endpoint while the others
+ * hold long polls, and the queued ones alone would let cheap requests hide expensive ones. Those
+ * suffice to win back lost turns, or an endpoint with long polls could only ever lose. */
+static bool takes_turn(struct contender rival, struct contender holder, uint64_t now_ms)
+{
+    /* An endpoint that gives no successes may look idle for that very reason. */
+    if (outcomes_lack_success(rival.entry->endpoint) &&
+        !outcomes_lack_success(holder.entry->endpoint)) {
+        return false;
+    }
+    /* If clients wait less than a debt lasts, the rival's queue reaches their limit first. */
+    if (outcomes_show_overload(rival.entry->endpoint, now_ms)) {
+        return false;
+    }
+    return is_less_loaded(rival, holder, COUNT_QUEUED, now_ms) &&
+           (verdict_turns_lost(rival.entry->endpoint, now_ms) > 0 ||
+            is_less_loaded(rival, holder, COUNT_ALL, now_ms));
+}
+
 static const struct set_entry *challenge(const struct endpoint_set *set,
                                          const struct balance_ask *ask, struct contender holder)
 {
@@ -90,8 +119,7 @@ static const struct set_entry *challenge(const struct endpoint_set *set,
         if (rival.entry == NULL) {
             break;
         }
-        if (is_less_loaded(rival, holder, ask->now_ms) &&
-            (!outcomes_lack_success(rival.entry->endpoint) || outcomes_lack_success(endpoint))) {
+        if (takes_turn(rival, holder, ask->now_ms)) {
             if (!ask->is_probe) {
                 verdict_note_taken(endpoint, rival.entry->endpoint, ask->now_ms);
             }
@@ -196,7 +224,7 @@ static bool relieves(const struct endpoint_set *set, const struct set_entry *riv
     }
     return set->policy.balance == BALANCE_HASH ||
            is_less_loaded((struct contender){rival, ENDPOINT_SHARE_FULL},
-                          (struct contender){holder, ENDPOINT_SHARE_FULL}, now_ms);
+                          (struct contender){holder, ENDPOINT_SHARE_FULL}, COUNT_QUEUED, now_ms);
 }
 
 const struct set_entry *balance_in_panic(const struct endpoint_set *set,

@@ -103,7 +103,8 @@ struct endpoint {
     _Atomic uint32_t waiting;                        /* who want this one only (queue.h) */
     _Atomic uint32_t connect_us;                     /* smoothed; 0: not known */
     _Atomic uint64_t skip_until_ms;
-    _Atomic uint64_t ejected_until_ms;
+    _Atomic uint32_t sent;     /* watched requests so far, which numbers them */
+    _Atomic uint32_t answered; /* the highest such number that has had a response; 0: none */
     struct endpoint_turns turns;
     struct refcnt refs;
     _Atomic uint32_t offered;               /* free slots for which a waiter has been called */
@@ -114,6 +115,7 @@ struct endpoint {
     char text[ADDR_TEXT_MAX];
     struct endpoint_faults faults;
     _Atomic uint64_t connect_failures;
+    _Atomic uint64_t ejected_until_ms;
     _Atomic uint64_t ramp_from_ms;
     _Atomic bool gone;
     _Atomic bool is_unreached; /* its latest connect failed */

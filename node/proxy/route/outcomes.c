@@ -16,6 +16,10 @@ enum {
     MISSES_TO_LACK = 4,
     MISSES_TO_LAPSE = 8,
     LAPSE_MS = 1000,
+    LONG_WAIT_MS = 500,
+    OVERLOAD_MS = 10000,
+    RECENT_OUTCOMES = 16,
+    USUAL_OUTCOMES = 256,
     PROOF_WAIT_MS = 2000, /* for the first response of an endpoint that is down */
 };
 
@@ -113,6 +117,22 @@ void outcomes_note_head(struct endpoint *endpoint)
     }
 }
 
+static void update_rates(const struct endpoint *endpoint, struct outcomes *outcomes,
+                         bool has_failed)
+{
+    float usual = LOAD(outcomes->usual_rate);
+    if (usual == 0 && !has_failed) {
+        return;
+    }
+    float value = has_failed ? 1.0F : 0.0F;
+    float recent = LOAD(outcomes->recent_rate);
+    uint32_t count = MIN(MAX(LOAD(endpoint->sent), 1U), (uint32_t)USUAL_OUTCOMES);
+    usual += (value - usual) / (float)count;
+    bool is_clean = usual * USUAL_OUTCOMES < 0.1F;
+    STORE(outcomes->usual_rate, is_clean ? 0 : usual);
+    STORE(outcomes->recent_rate, is_clean ? 0 : recent + (value - recent) / RECENT_OUTCOMES);
+}
+
 /* Writes nothing to a clean record, so that busy workers only read it. */
 static void note_success(struct outcomes *outcomes, uint64_t now_ms)
 {
@@ -132,6 +152,7 @@ void outcomes_note(struct endpoint *endpoint, enum outcome outcome, uint64_t too
     struct outcomes *outcomes = outcomes_peek(endpoint);
     if (outcome == OUTCOME_SUCCESS && outcomes != NULL) {
         note_success(outcomes, now_ms);
+        update_rates(endpoint, outcomes, false);
     }
     if (outcome == OUTCOME_SUCCESS || outcome == OUTCOME_NONE) {
         return;
@@ -143,9 +164,15 @@ void outcomes_note(struct endpoint *endpoint, enum outcome outcome, uint64_t too
         STORE(outcomes->missed_ms, now_ms);
     }
     STORE(outcomes->misses, MIN(misses, UINT32_MAX - 1) + 1);
+    update_rates(endpoint, outcomes, outcome != OUTCOME_NEUTRAL);
     if (outcome != OUTCOME_NEUTRAL) {
+        STORE(outcomes->has_hung, took_ms >= LONG_WAIT_MS);
         STORE(outcomes->failed_ms, now_ms);
         STORE(outcomes->failures, MIN(LOAD(outcomes->failures), UINT32_MAX - 1) + 1);
+    }
+    if (outcome != OUTCOME_NEUTRAL && took_ms >= LONG_WAIT_MS &&
+        LOAD(outcomes->failures) >= MISSES_TO_LACK) {
+        STORE(outcomes->overloaded_ms, now_ms);
     }
     /* A request that took long has already counted as load. An abandoned one has counted for as
      * long as clients wait, and more would push the queues of the peers beyond that time. */
@@ -164,12 +191,21 @@ void outcomes_note_health(struct endpoint *endpoint, bool is_out)
     STORE(outcomes->awaited_ms, 0);
     if (!is_out) {
         STORE(outcomes->debt, 0.0F);
+        STORE(outcomes->recent_rate, 0.0F);
         STORE(outcomes->misses, 0);
         STORE(outcomes->failures, 0);
     }
 }
 
 /* ---- questions ---- */
+
+uint32_t outcomes_overtaken(const struct endpoint *endpoint)
+{
+    uint32_t answered = LOAD(endpoint->answered);
+    uint32_t later = LOAD(endpoint->sent) - answered;
+    uint32_t load = endpoint_load(endpoint);
+    return answered != 0 && later < load ? load - later : 0;
+}
 
 uint32_t outcomes_failures(const struct endpoint *endpoint)
 {
@@ -187,6 +223,13 @@ bool outcomes_lack_success(const struct endpoint *endpoint)
 {
     const struct outcomes *outcomes = outcomes_peek(endpoint);
     return outcomes != NULL && LOAD(outcomes->misses) >= MISSES_TO_LACK;
+}
+
+bool outcomes_show_overload(const struct endpoint *endpoint, uint64_t now_ms)
+{
+    const struct outcomes *outcomes = outcomes_peek(endpoint);
+    uint64_t overloaded_ms = outcomes != NULL ? LOAD(outcomes->overloaded_ms) : 0;
+    return overloaded_ms != 0 && now_ms < overloaded_ms + OVERLOAD_MS;
 }
 
 bool outcomes_have_lapsed(const struct endpoint *endpoint, uint64_t now_ms)

@@ -27,16 +27,41 @@ struct outcomes {
     _Atomic float debt; /* at debt_ms */
     _Atomic enum outcomes_proof proof;
     _Atomic uint64_t debt_ms;
-    _Atomic uint32_t misses;     /* outcomes since the latest success */
-    _Atomic uint32_t failures;   /* the failures among them */
-    _Atomic uint64_t missed_ms;  /* the time of the first of them */
-    _Atomic uint64_t failed_ms;  /* of the latest failure */
-    _Atomic uint64_t awaited_ms; /* see outcomes_awaited_since */
+    _Atomic uint32_t misses;        /* outcomes since the latest success */
+    _Atomic uint32_t failures;      /* the failures among them */
+    _Atomic uint64_t missed_ms;     /* the time of the first of them */
+    _Atomic uint64_t failed_ms;     /* of the latest failure */
+    _Atomic uint64_t overloaded_ms; /* see outcomes_show_overload */
+    _Atomic uint64_t awaited_ms;    /* see outcomes_awaited_since */
+
+    /* For verdicts; these steer no request. */
+    _Atomic float recent_rate; /* of failures, among about 16 outcomes */
+    _Atomic float usual_rate;  /* the same among about 256 */
+    _Atomic bool has_hung;     /* the latest failure came after a long wait */
 };
 
 static inline struct outcomes *outcomes_peek(const struct endpoint *endpoint)
 {
     return atomic_load_explicit(&endpoint->outcomes, memory_order_acquire);
+}
+
+/* Returns the number of a request that is sent. */
+static inline uint32_t outcomes_note_sent(struct endpoint *endpoint)
+{
+    return atomic_fetch_add_explicit(&endpoint->sent, 1, memory_order_relaxed) + 1;
+}
+
+/* A request has ended. With `has_response`, it has overtaken those before it. Otherwise only one
+ * request fewer waits behind the latest response. */
+static inline void outcomes_note_ended(struct endpoint *endpoint, uint32_t number,
+                                       bool has_response)
+{
+    uint32_t answered = atomic_load_explicit(&endpoint->answered, memory_order_relaxed);
+    if ((int32_t)(number - answered) > 0 || (answered == 0 && has_response)) {
+        atomic_store_explicit(&endpoint->answered,
+                              has_response ? number : answered + (answered != 0),
+                              memory_order_relaxed);
+    }
 }
 
 /* A request is sent to an endpoint that is down, ejected or on probation. */
@@ -57,6 +82,10 @@ static inline double outcomes_load(const struct endpoint *endpoint, uint64_t now
     return outcomes_peek(endpoint) == NULL ? load : load + outcomes_debt(endpoint, now_ms);
 }
 
+/* The requests in progress that a later one has overtaken. They are long polls or streams rather
+ * than a queue. */
+uint32_t outcomes_overtaken(const struct endpoint *endpoint);
+
 /* The failures since the latest success. */
 uint32_t outcomes_failures(const struct endpoint *endpoint);
 
@@ -65,6 +94,9 @@ uint64_t outcomes_failed_ms(const struct endpoint *endpoint);
 
 /* Whether the latest few outcomes had no success. */
 bool outcomes_lack_success(const struct endpoint *endpoint);
+
+/* Whether several requests in a row have lately waited in vain. */
+bool outcomes_show_overload(const struct endpoint *endpoint, uint64_t now_ms);
 
 /* Whether successes have stopped for longer than chance or a burst of bad requests explains. */
 bool outcomes_have_lapsed(const struct endpoint *endpoint, uint64_t now_ms);

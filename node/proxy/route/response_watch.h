@@ -9,6 +9,7 @@
 struct response_watch {
     struct endpoint *endpoint; /* borrowed; NULL while nothing is watched */
     uint64_t start_ms;
+    uint32_t number; /* see outcomes_note_sent */
     bool is_waiting; /* the request is complete, and no response has begun */
 };
 
@@ -21,7 +22,7 @@ static inline bool response_watch_is_on(const struct response_watch *watch)
 static inline void response_watch_begin(struct response_watch *watch, struct endpoint *endpoint,
                                         bool is_complete, uint64_t now_ms)
 {
-    *watch = (struct response_watch){endpoint, now_ms, is_complete};
+    *watch = (struct response_watch){endpoint, now_ms, outcomes_note_sent(endpoint), is_complete};
     if (UNLIKELY((endpoint_flags(endpoint) & (ENDPOINT_OUT | ENDPOINT_ON_PROBATION)) != 0)) {
         outcomes_note_trial(endpoint, now_ms);
     }
@@ -39,9 +40,20 @@ static inline void response_watch_end(struct response_watch *watch, enum outcome
                                       uint64_t now_ms)
 {
     if (response_watch_is_on(watch)) {
+        outcomes_note_ended(watch->endpoint, watch->number, false);
         outcomes_note(watch->endpoint, outcome, now_ms - watch->start_ms, now_ms);
         watch->endpoint = NULL;
     }
+}
+
+/* The same for the response to an HTTP request. A TCP connection stays load until it ends. */
+static inline void response_watch_answer(struct response_watch *watch, enum outcome outcome,
+                                         uint64_t now_ms)
+{
+    if (response_watch_is_on(watch)) {
+        outcomes_note_ended(watch->endpoint, watch->number, true);
+    }
+    response_watch_end(watch, outcome, now_ms);
 }
 
 static inline void response_watch_cancel(struct response_watch *watch)

@@ -7,6 +7,8 @@
 #include "node/proxy/route/outcomes.h"
 #include "node/proxy/route/queue.h"
 
+#include <math.h>
+
 #define LOAD(field)         atomic_load_explicit(&(field), memory_order_relaxed)
 #define STORE(field, value) atomic_store_explicit(&(field), value, memory_order_relaxed)
 
@@ -14,8 +16,9 @@ enum {
     TURNS_HALF_LIFE_MS = 4096,
     TURNS_LOST_MIN = 3,
     TURNS_SIGNIFICANCE = 6, /* the square of the lost turns over all turns */
-    FAILURES_TO_HANG = 2,
-    FAILURES_BEYOND_CHANCE = 6, /* in a row */
+    PEERS_MAX = 8,
+    PEER_REQUESTS_MIN = 8,
+    FAILURE_SHOWN_MS = 5000,
     CONNECT_FAILURE_SHOWN_MS = 30000,
 };
 
@@ -94,37 +97,90 @@ void verdict_note_taken(struct endpoint *loser, struct endpoint *rival, uint64_t
     STORE(turns->lost, LOAD(turns->lost) - 1);
 }
 
-/* ---- for people ---- */
-
-/* Healthy endpoints also take turns from each other, so the loss has to be too large for chance.
- * Errors that happen everywhere cost an endpoint many turns in a row, and so need a larger one. */
-static bool loses_its_turns(const struct endpoint *endpoint, enum verdict_symptom symptom,
-                            uint64_t now_ms)
+int32_t verdict_turns_lost(const struct endpoint *endpoint, uint64_t now_ms)
 {
-    int32_t divisor = turns_divisor(&endpoint->turns, now_ms);
-    int64_t all = LOAD(endpoint->turns.all) / divisor;
-    int64_t lost = LOAD(endpoint->turns.lost) / divisor;
-    if (symptom == SYMPTOM_NONE || lost < TURNS_LOST_MIN) {
-        return false;
-    }
-    int64_t percent = symptom == SYMPTOM_SLOW ? 50 : 75;
-    return (4 * lost >= all && outcomes_failures(endpoint) >= FAILURES_BEYOND_CHANCE) ||
-           (100 * lost >= percent * all && lost * lost >= TURNS_SIGNIFICANCE * all);
+    return LOAD(endpoint->turns.lost) / turns_divisor(&endpoint->turns, now_ms);
 }
 
-/* Debt comes from quick failures. Slow ones leave little, while the next requests pile up. */
-static enum verdict_symptom symptom_of(const struct endpoint *endpoint, uint64_t now_ms)
+/* ---- for people ---- */
+
+struct failure_rates {
+    double recent;
+    double usual;
+};
+
+static struct failure_rates rates_of(const struct endpoint *endpoint)
 {
-    double debt = outcomes_debt(endpoint, now_ms);
-    uint32_t load = endpoint_load(endpoint);
-    if (debt > load) {
-        return SYMPTOM_FAILS;
+    const struct outcomes *outcomes = outcomes_peek(endpoint);
+    return outcomes != NULL
+               ? (struct failure_rates){LOAD(outcomes->recent_rate), LOAD(outcomes->usual_rate)}
+               : (struct failure_rates){0};
+}
+
+/* The mean of the better half of some peers, since others may be broken too. Without peers that
+ * have had requests, the rates are 1. */
+static struct failure_rates rates_of_peers(const struct endpoint_set *set,
+                                           const struct endpoint *endpoint)
+{
+    struct failure_rates sorted[PEERS_MAX];
+    size_t found = 0;
+    uint64_t count = MIN(set->usable_count, (uint32_t)PEERS_MAX);
+    for (uint64_t i = 0; i < count; i++) {
+        uint64_t position = (uint32_t)endpoint->identity + i * set->usable_count / count;
+        const struct endpoint *peer = set->entries[position % set->usable_count].endpoint;
+        uint32_t sent = LOAD(peer->sent);
+        if (peer == endpoint || sent < PEER_REQUESTS_MIN) {
+            continue;
+        }
+        struct failure_rates rates = rates_of(peer);
+        rates.usual = fmin(rates.usual + 1.0 / sent, 1); /* a short history is not yet perfect */
+        size_t at = found++;
+        for (; at > 0 && sorted[at - 1].usual > rates.usual; at--) {
+            sorted[at] = sorted[at - 1];
+        }
+        sorted[at] = rates;
     }
-    if (load != 0 &&
-        (outcomes_failures(endpoint) >= FAILURES_TO_HANG || endpoint_good_ms(endpoint) == 0)) {
-        return SYMPTOM_HANGS;
+    size_t half = (found + 1) / 2;
+    struct failure_rates mean = {half == 0, half == 0};
+    for (size_t i = 0; i < half; i++) {
+        mean.recent += sorted[i].recent / (double)half;
+        mean.usual += sorted[i].usual / (double)half;
     }
-    return load != 0 ? SYMPTOM_SLOW : SYMPTOM_NONE;
+    return mean;
+}
+
+/* Whether the endpoint fails clearly more often than its peers. A page that fails everywhere, or a
+ * client that cancels its requests, therefore singles out no endpoint. */
+static bool fails_alone(const struct endpoint_set *set, const struct endpoint *endpoint,
+                        uint64_t now_ms)
+{
+    static const double margin_min = 0.15;
+    double own = rates_of(endpoint).recent;
+    if (own < margin_min || now_ms >= outcomes_failed_ms(endpoint) + FAILURE_SHOWN_MS) {
+        return false;
+    }
+    struct failure_rates peers = rates_of_peers(set, endpoint);
+    double deviation = sqrt(fmax(peers.usual * (1 - peers.usual), 0) / 31); /* of a recent rate */
+    return own >= peers.recent + margin_min && own >= peers.usual + fmax(margin_min, 4 * deviation);
+}
+
+/* Healthy endpoints also take turns from each other, so without failures the loss has to be too
+ * large for chance. */
+static bool loses_its_turns(const struct endpoint *endpoint, bool has_failures, uint64_t now_ms)
+{
+    int64_t all = LOAD(endpoint->turns.all) / turns_divisor(&endpoint->turns, now_ms);
+    int64_t lost = verdict_turns_lost(endpoint, now_ms);
+    if (has_failures) {
+        return lost >= TURNS_LOST_MIN && 8 * lost >= all;
+    }
+    return endpoint_load(endpoint) != 0 && 2 * lost >= all &&
+           lost * lost >= TURNS_SIGNIFICANCE * MAX(all, (int64_t)TURNS_LOST_MIN);
+}
+
+static enum verdict_symptom failure_symptom(const struct endpoint *endpoint)
+{
+    const struct outcomes *outcomes = outcomes_peek(endpoint);
+    return outcomes != NULL && LOAD(outcomes->has_hung) ? SYMPTOM_HANGS : SYMPTOM_FAILS;
 }
 
 /* The skip after a failed connect lasts a second, but only a success shows that it is over. */
@@ -140,9 +196,13 @@ struct proxy_verdict verdict_report(const struct endpoint_set *set, const struct
 {
     struct endpoint *endpoint = entry->endpoint;
     uint32_t reasons = verdict_of(set, endpoint, now_ms).reasons;
-    enum verdict_symptom symptom = symptom_of(endpoint, now_ms);
-    if (set->counts_debt && loses_its_turns(endpoint, symptom, now_ms)) {
+    bool has_failures = fails_alone(set, endpoint, now_ms);
+    enum verdict_symptom symptom = has_failures ? failure_symptom(endpoint) : SYMPTOM_NONE;
+    if (set->counts_debt && loses_its_turns(endpoint, has_failures, now_ms)) {
         reasons |= VERDICT_BIT(AVOIDED);
+        if (!has_failures) {
+            symptom = endpoint_good_ms(endpoint) == 0 ? SYMPTOM_HANGS : SYMPTOM_SLOW;
+        }
     }
     if (still_fails_to_connect(endpoint, now_ms)) {
         reasons |= VERDICT_BIT(CONNECT_FAILED);
@@ -154,11 +214,12 @@ struct proxy_verdict verdict_report(const struct endpoint_set *set, const struct
     }
     struct proxy_verdict verdict = {(enum verdict_reason)(31 - __builtin_clz(reasons | 1U)),
                                     SYMPTOM_NONE};
-    if (verdict.reason == VERDICT_AVOIDED) {
+    if (verdict.reason <= VERDICT_AVOIDED) {
         verdict.symptom = symptom;
     } else if (verdict.reason == VERDICT_PANIC && set->backend->available != 0 &&
                !outcomes_show_service(endpoint, now_ms)) {
-        verdict.symptom = symptom == SYMPTOM_HANGS ? SYMPTOM_HANGS : SYMPTOM_FAILS;
+        verdict.symptom =
+            outcomes_awaited_since(endpoint) != 0 ? SYMPTOM_HANGS : failure_symptom(endpoint);
     }
     return verdict;
 }
@@ -179,8 +240,9 @@ bool backend_has_trouble(const struct backend *backend)
     const struct endpoint_set *set = backend_endpoints(backend);
     uint64_t now_ms = time_mono_ms();
     for (uint32_t i = 0; i < set->count; i++) {
-        enum verdict_reason reason = verdict_report(set, &set->entries[i], now_ms).reason;
-        if (reason >= VERDICT_AVOIDED && reason <= VERDICT_PANIC) {
+        struct proxy_verdict verdict = verdict_report(set, &set->entries[i], now_ms);
+        if (verdict.symptom != SYMPTOM_NONE ||
+            (verdict.reason >= VERDICT_AVOIDED && verdict.reason <= VERDICT_PANIC)) {
             return true;
         }
     }

@@ -58,6 +58,9 @@ void verdict_note_turn(struct endpoint *endpoint, uint64_t now_ms);
 /* A rival has taken a request that was meant for `loser`. */
 void verdict_note_taken(struct endpoint *loser, struct endpoint *rival, uint64_t now_ms);
 
+/* The turns that it has lately lost, less those that it has taken. */
+int32_t verdict_turns_lost(const struct endpoint *endpoint, uint64_t now_ms);
+
 /* The verdict for people, which also covers the last few seconds. */
 struct proxy_verdict verdict_report(const struct endpoint_set *set, const struct set_entry *entry,
                                     uint64_t now_ms);

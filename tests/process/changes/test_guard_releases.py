@@ -1,6 +1,7 @@
 """A guard does not pass a release whose broken endpoints the nodes avoid, and ignores those of no release."""
 
 import contextlib
+import itertools
 
 from support.api import backend, route
 from support.checked import Checked
@@ -13,20 +14,25 @@ CHECK = {"type": "Http", "path": "/healthz", "interval": "200ms", "timeout": "30
 RETRIES = {"attempts": 2, "on": ["ConnectFailure", "Status"], "statuses": [500], "budgetPercent": 800}
 
 
-def test_broken_endpoints_of_a_release_count_although_no_client_sees_them(site):
+def test_broken_endpoints_of_a_release_count_although_no_client_sees_them(site, make_origin):
     """All cases run at once. The non-owner takes the writes, and retries hide every failure."""
     with contextlib.ExitStack() as stack:
         old, new, failing, down, replica, aging = (stack.enter_context(contextlib.closing(Checked())) for _ in range(6))
         failing.traffic_status = 500
+        statuses = itertools.cycle([500, 200])
+        flaky = make_origin("flaky", status=lambda _: next(statuses))
         down.status = replica.status = 503
         dead, also_dead = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
         roles = {"healthCheck": CHECK, "panicPercent": 0}
         # name: the endpoints before and after, the rest of the spec, and the culprit
         cases = {
-            "fails": ([old.address], [new.address, failing.address], {}, f"{failing.address}, because it fails"),
-            "refuses": ([old.address], [old.address, dead], {}, f"{dead}, because connections to it fail"),
-            "down": ([old.address], [new.address, down.address], roles, f"{down.address}, because it is down"),
-            "switch": ([old.address], None, {}, f"{dead}, because connections to it fail"),
+            "fails": ([old.address], [new.address, failing.address], {}, f"{failing.address}: it fails"),
+            "partly": ([old.address], [new.address, flaky.address], {}, f"{flaky.address}: it fails"),
+            "turns": ([old.address], [new.address, failing.address], {"balance": "RoundRobin"},
+                      f"{failing.address}: it fails"),
+            "refuses": ([old.address], [old.address, dead], {}, f"{dead}: connections to it fail"),
+            "down": ([old.address], [new.address, down.address], roles, f"{down.address}: it is down"),
+            "switch": ([old.address], None, {}, f"{dead}: connections to it fail"),
             "allowed": ([old.address], [old.address, dead], {}, None),
             "repair": ([old.address, dead], [old.address, new.address, also_dead], {}, None),
             "role": ([old.address, down.address], [old.address, down.address, replica.address], roles, None),
@@ -49,4 +55,4 @@ def test_broken_endpoints_of_a_release_count_although_no_client_sees_them(site):
     assert {name: result["state"] for name, result in results.items()} == {
         name: "RolledBack" if culprit else "Passed" for name, (*_, culprit) in cases.items()}, results
     for name, (*_, culprit) in cases.items():
-        assert not culprit or f"The nodes avoid {culprit}" in results[name]["evidence"], results[name]
+        assert not culprit or f"One is {culprit}" in results[name]["evidence"], results[name]

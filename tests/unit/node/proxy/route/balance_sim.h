@@ -37,6 +37,7 @@ struct server {
     uint64_t zone;
     enum mishap fault;
     double level;
+    uint32_t held;            /* idle long polls or streams of each node, from before the start */
     double from_ms, until_ms; /* of the fault; until_ms 0: to the end */
     bool is_down;             /* by its health check */
 };
@@ -49,7 +50,8 @@ struct workload {
     uint32_t burst; /* requests that arrive together; 0: one */
     double rate, seconds, service_ms, patience_ms;
     double error_share, not_found_share, cancel_share, poll_share; /* of requests, at any server */
-    bool varies; /* service times are exponential instead of constant */
+    double cheap_share; /* of requests, which need no slot and so overtake the queue */
+    bool varies;        /* service times are exponential instead of constant */
     struct server servers[SERVERS_MAX];
 };
 
@@ -57,7 +59,7 @@ struct result {
     uint32_t sent, failed;
     uint32_t got[SERVERS_MAX];
     uint32_t samples; /* once a second on the first node */
-    uint32_t avoided[SERVERS_MAX][SYMPTOMS];
+    uint32_t shown[SERVERS_MAX][SYMPTOMS];
 };
 
 struct sim_request {
@@ -181,7 +183,10 @@ static void serve(struct sim *sim, struct sim_request *request, size_t idx)
                !(fault == FAULT_QUOTA && exceeds_quota(sim, idx))) {
         bool is_slow = fault == FAULT_SLOW ||
                        (fault == FAULT_COLD && sim->faulty_count[idx]++ < load->cold_requests);
-        request->end_ms = do_work(sim, idx, request->work * (is_slow ? level : 1));
+        if (luck_of(request, 7) >= load->cheap_share) {
+            double work_ms = request->work / (1 - load->cheap_share);
+            request->end_ms = do_work(sim, idx, work_ms * (is_slow ? level : 1));
+        }
         if (!(fault == FAULT_LATE_ERRORS && is_hit)) {
             bool is_found = luck_of(request, 3) >= load->not_found_share;
             request->outcome = is_found ? OUTCOME_SUCCESS : OUTCOME_NEUTRAL;
@@ -260,7 +265,7 @@ static void advance_to(struct sim *sim, double time_ms)
         } else if (request->outcome != OUTCOME_FAILURE) {
             endpoint_note_good(endpoint, 0, sim_clock(sim));
         }
-        response_watch_end(&request->watch, request->outcome, sim_clock(sim));
+        response_watch_answer(&request->watch, request->outcome, sim_clock(sim));
         endpoint_end(endpoint);
         sim->result.failed += !request->is_served;
         work_off_queue(sim, &sim->nodes[request->node]);
@@ -292,6 +297,11 @@ static void start_node(struct sim *sim, struct sim_node *node, enum balance bala
     struct err_info err;
     assert_int_equal(backend_replace(node->backend, &policy, from, load->server_count, &err),
                      RC_OK);
+    for (size_t i = 0; i < load->server_count; i++) {
+        struct endpoint *endpoint = backend_endpoints(node->backend)->entries[i].endpoint;
+        endpoint->in_flight = load->servers[i].held;
+        endpoint->sent = endpoint->answered = load->servers[i].held != 0;
+    }
     for (size_t i = 0; i < WORKERS_MAX; i++) {
         node->turns[i] = rng_below(&sim->rng, UINT32_MAX);
     }
@@ -303,7 +313,7 @@ static void sample_verdicts(struct sim *sim)
     sim->result.samples++;
     for (uint32_t i = 0; i < set->count; i++) {
         struct proxy_verdict verdict = verdict_report(set, &set->entries[i], sim_clock(sim));
-        sim->result.avoided[i][verdict.symptom] += verdict.reason == VERDICT_AVOIDED;
+        sim->result.shown[i][verdict.symptom]++;
     }
 }
 

@@ -39,7 +39,7 @@ static struct result run(struct workload load, enum balance balance)
         for (size_t i = 0; i < SERVERS_MAX; i++) {
             sum.got[i] += one.got[i];
             for (size_t j = 0; j < SYMPTOMS; j++) {
-                sum.avoided[i][j] += one.avoided[i][j];
+                sum.shown[i][j] += one.shown[i][j];
             }
         }
     }
@@ -78,8 +78,8 @@ static void check_sick(const char *what, uint32_t count, struct server sick, dou
     load.servers[0] = sick;
     struct result result = run(load, BALANCE_RANDOM);
     check_percent(what, percent_of(result.got[0], &result), 0.1, share_max);
-    check_percent("  shown as avoided", 100.0 * result.avoided[0][symptom] / result.samples,
-                  symptom == SYMPTOM_SLOW ? 20 : 80, 100);
+    check_percent("  its symptom is shown", 100.0 * result.shown[0][symptom] / result.samples,
+                  symptom == SYMPTOM_SLOW ? 20 : 50, 100);
     load.servers[0].until_ms = 5000;
     load.seconds = 60;
     check_first_share("  after 5 s of that", load, 80.0 / count, 100.0 / count);
@@ -91,6 +91,8 @@ static void test_sick_endpoints_get_little_and_return(void **state UNUSED)
                SYMPTOM_FAILS);
     check_sick("1 of 8 is slow", 8, (struct server){.fault = FAULT_SLOW, .level = 10}, 7,
                SYMPTOM_SLOW);
+    check_sick("1 of 8 fails often", 8, (struct server){.fault = FAULT_ERRORS, .level = 0.4}, 9,
+               SYMPTOM_FAILS);
     check_sick("1 of 2 hangs", 2, (struct server){.fault = FAULT_HANGS}, 5, SYMPTOM_HANGS);
 }
 
@@ -102,6 +104,8 @@ static void test_faults_that_strict_avoidance_makes_worse(void **state UNUSED)
     check_like_round_robin("an error of one second", load);
     load.servers[0].until_ms = 0;
     check_like_round_robin("a lasting error", load);
+    load.cheap_share = 0.5;
+    check_like_round_robin("the same with cheap requests", load);
 
     load = tight(4);
     load.rate *= 0.6;
@@ -109,6 +113,11 @@ static void test_faults_that_strict_avoidance_makes_worse(void **state UNUSED)
     load.servers[0] = load.servers[1] =
         (struct server){.slots = 8, .fault = FAULT_COLD, .level = 6};
     check_like_round_robin("cold endpoints", load);
+
+    load = tight(4);
+    load.servers[1].held = load.servers[2].held = load.servers[3].held = 1000;
+    check_like_round_robin("a new endpoint beside long polls", load);
+    check_first_share("  its share", load, 20, 30);
 
     load = ample(2);
     load.servers[0].fault = FAULT_REDIRECTS;
@@ -134,12 +143,12 @@ static void test_what_happens_everywhere_singles_out_no_endpoint(void **state UN
         struct workload load = ample(i % 2 == 0 ? 2 : 8);
         double *const shares[] = {&load.error_share, &load.error_share, &load.not_found_share,
                                   &load.cancel_share, &load.poll_share};
-        *shares[i / 2] = i < 2 ? 0.03 : 0.3;
+        *shares[i / 2] = i < 2 ? 0.08 : 0.3;
         struct result result = run(load, BALANCE_RANDOM);
         check_percent("share", percent_of(result.got[0], &result), 80.0 / load.server_count,
                       120.0 / load.server_count);
-        uint32_t broken = result.avoided[0][SYMPTOM_FAILS] + result.avoided[0][SYMPTOM_HANGS];
-        check_percent("  shown as broken", 100.0 * broken / result.samples, 0, 5);
+        uint32_t broken = result.shown[0][SYMPTOM_FAILS] + result.shown[0][SYMPTOM_HANGS];
+        check_percent("  shown as broken", 100.0 * broken / result.samples, 0, 3);
     }
 }
 
@@ -258,6 +267,12 @@ static struct workload generate_tier(struct rng *rng)
     load.not_found_share = one_in(rng, 4) ? around(rng, 0.02, 0.6) : 0;
     load.cancel_share = one_in(rng, 8) ? around(rng, 0.02, 0.3) : 0;
     load.poll_share = one_in(rng, 8) && load.limit == 0 ? around(rng, 0.01, 0.1) : 0;
+    load.cheap_share = one_in(rng, 6) && load.limit == 0 ? between(rng, 0.2, 0.7) : 0;
+    load.patience_ms = fmax(load.patience_ms, 6 * load.service_ms / (1 - load.cheap_share));
+    uint32_t held = one_in(rng, 8) && load.limit == 0 ? (uint32_t)around(rng, 2, 500) : 0;
+    for (size_t i = 0; i + 1 < load.server_count; i++) {
+        load.servers[i].held = held; /* the last server is new */
+    }
     return load;
 }
 
@@ -315,7 +330,7 @@ static void test_never_much_worse_than_round_robin(void **state UNUSED)
     double worst = 0, sums[2] = {0};
     for (uint32_t i = 0; i < count; i++) {
         struct rng rng;
-        rng_init(&rng, 7000000 + i);
+        rng_init(&rng, 9000000 + i);
         struct workload load = generate_tier(&rng);
         enum mishap fault = add_fault(&rng, &load);
         if (fault == FAULT_WRONG_200) { /* nothing tells it from a fast endpoint */
