@@ -364,46 +364,42 @@ match:
     return REASON_NONE;
 }
 
-/* The acceptor of the request's connection if the request has failed to match in its table, and its
- * Listener has given up the address. Otherwise NULL. */
-static const struct acceptor *retired_acceptor(const struct exchange *exchange,
-                                               const struct exchange_request *request)
-{
-    if (request->table == PROXY_TABLE_DEFAULT || exchange->rule != NULL ||
-        exchange->trace != NULL || request->arrival == ARRIVED_NOTED) {
-        return NULL;
-    }
-    /* A connection names its listener by the text within its acceptor. */
-    const struct acceptor *acceptor =
-        (const void *)(request->listener - offsetof(struct acceptor, text));
-    return acceptor->table == request->table && successor_is_needed(acceptor) ? acceptor : NULL;
-}
-
-/* A table without a Listener has no routes, so its 404 would be wrong. The listener that now has
- * the address serves the request if it would have accepted the connection. */
+/* A table without a Listener has no routes, and one that has lost this address to a Listener may
+ * have lost the route with it, so its 404 would be wrong. The listener that now has the address
+ * serves the request if it would have accepted the connection. */
 static __attribute__((noinline, cold)) enum reason
 route_by_successor(struct exchange *exchange, const struct exchange_request *request,
                    struct exchange_answer *answer)
 {
     static const char cause[] = "The connection's Listener no longer has this address";
-    const struct acceptor *acceptor = retired_acceptor(exchange, request);
-    if (acceptor == NULL) {
+    if (exchange->rule != NULL || exchange->trace != NULL || request->arrival == ARRIVED_NOTED) {
+        return REASON_NO_ROUTE;
+    }
+    /* A connection names its listener by the text within its acceptor. */
+    const struct acceptor *acceptor =
+        (const void *)(request->listener - offsetof(struct acceptor, text));
+    bool is_retired = successor_is_needed(acceptor);
+    if (acceptor->table != request->table || !(is_retired || successor_may_narrow(acceptor))) {
         return REASON_NO_ROUTE;
     }
     struct addr peer, local = {0};
     const struct acceptor *next = NULL;
     exchange->client->ops->local(exchange->client, &local);
-    if (exchange->client->ops->peer(exchange->client, &peer)) {
+    if (exchange->client->ops->peer(exchange->client, &peer) &&
+        (is_retired || successor_has_narrowed(acceptor, &peer, &local))) {
         next = successor_of_client(acceptor, &peer, &local,
                                    request->tls != NULL ? request->tls->server_name : NULL);
     }
-    if (next == NULL) {
+    if (next == NULL && is_retired) {
         access_note(exchange, ACCESS_ITEM_CAUSE, cause, strlen(cause));
         exchange->client->ops->reconnect(exchange->client, true);
         return REASON_CLOSED;
     }
-    if (next->table == request->table) {
+    if (next == NULL || next->table == request->table) {
         return REASON_NO_ROUTE;
+    }
+    if (!is_retired) { /* nothing else would end this connection */
+        exchange->client->ops->reconnect(exchange->client, false);
     }
     struct exchange_request moved = *request;
     moved.table = next->table;

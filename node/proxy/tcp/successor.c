@@ -24,6 +24,37 @@ bool successor_is_needed(const struct acceptor *acceptor)
     return acceptor->table != PROXY_TABLE_DEFAULT && port_of(acceptor)->is_retired;
 }
 
+/* `local` may be NULL, for any address. */
+static bool has_specific_port(const struct acceptor *acceptor, const struct addr *local)
+{
+    const struct worker *worker = acceptor->worker;
+    for (const struct listener_port *at = worker->proxy->listener_ports; at != NULL;
+         at = at->next) {
+        if (at->kind != LISTENER_PORT_HOP && !at->is_retired && !addr_is_any(&at->config.addr) &&
+            addr_port(&at->config.addr) == acceptor->port &&
+            &at->slots[worker->io.idx].acceptor != acceptor &&
+            (local == NULL || addr_compare(&at->config.addr, local) == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool successor_may_narrow(const struct acceptor *acceptor)
+{
+    return !acceptor->hop && has_specific_port(acceptor, NULL);
+}
+
+/* After a PROXY header, `local` is the sender's claim, which must select no Listener. */
+bool successor_has_narrowed(const struct acceptor *acceptor, const struct addr *peer,
+                            const struct addr *local)
+{
+    const struct addr from = addr_unmapped(peer);
+    const struct addr to = addr_unmapped(local);
+    return !peer_sends_header(acceptor->worker, acceptor->greeting, &from) &&
+           has_specific_port(acceptor, &to);
+}
+
 /* A specific address takes its clients from a wildcard. */
 static struct listener_port *find_port(const struct proxy *proxy, const struct addr *local)
 {

@@ -11,6 +11,13 @@
  * the acceptors of Listeners with a table of their own count. */
 bool successor_is_needed(const struct acceptor *acceptor);
 
+/* Whether a Listener has a specific address on this acceptor's port. This is cheap. */
+bool successor_may_narrow(const struct acceptor *acceptor);
+
+/* Whether such a Listener has taken the address of this connection since it was accepted. */
+bool successor_has_narrowed(const struct acceptor *acceptor, const struct addr *peer,
+                            const struct addr *local);
+
 /* The acceptor that a new TCP connection between these addresses would reach. Returns NULL if there
  * is none, or if it would refuse the peer or expect other first bytes. */
 struct acceptor *successor_of_socket(const struct acceptor *acceptor, int fd);

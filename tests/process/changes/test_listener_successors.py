@@ -8,6 +8,8 @@ import pytest
 
 from support import quic
 from support.api import backend, documents, route
+from support.cluster import Cluster
+from support.netns import private_network
 from support.pooled import FAILURES, AnyEndpoint, HttpClient
 from support.ports import free_port
 from support.site import LONG_TIMEOUTS, Site
@@ -120,3 +122,27 @@ def test_the_successor_checks_the_server_name(site):
         assert client.ask() == 200
         port.set("new", strictSni=True)
         assert cross(client) is None
+
+
+def test_a_listener_that_takes_one_address_from_a_wildcard_serves_its_open_connections(tmp_path):
+    def fixed(**spec):
+        return {"kind": "Route", "metadata": {"name": "a"},
+                "spec": {"host": "a.test", "respond": {"status": 200}, **spec}}
+
+    with private_network(), contextlib.ExitStack() as stack:
+        nodes = Cluster(tmp_path, 1, workers=1)
+        stack.callback(nodes.stop)
+        node = nodes[0]
+        arguments = [word.replace(f"127.0.0.1:{node.http_port}", f"0.0.0.0:{node.http_port}")
+                     for word in node.arguments()]
+        node.arguments = lambda join=(): arguments
+        node.start().wait_ready()
+        node.api.apply(documents(fixed()))
+        moved, other = ([stack.enter_context(contextlib.closing(HttpClient((ip, node.http_port), protocol, "a.test")))
+                         for protocol in PROTOCOLS["Http"]] for ip in (node.tcp_host, "127.0.0.1"))
+        assert [client.ask() for client in moved + other] == [200] * 4
+        spec = {"port": node.http_port, "protocol": "Http", "addresses": [node.tcp_host]}
+        node.api.apply(documents({"kind": "Listener", "metadata": {"name": "inner"}, "spec": spec},
+                                 fixed(listeners=["inner"])))
+        assert [cross(client) for client in moved] == [200] * 2
+        assert [client.ask() for client in moved + other] == [200, 200, 404, 404]
