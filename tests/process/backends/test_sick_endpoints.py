@@ -72,7 +72,8 @@ def verdict(node, host, address):
 
 def gauge(site, address):
     lines = site.owner.api.call("GET", "/metrics", expect=200).text.splitlines()
-    return [line.split('reason="')[1] for line in lines if line.startswith("skein_endpoint_verdict{") and address in line]
+    return [line.split('reason="')[1] for line in lines
+            if line.startswith("skein_endpoint_verdict{") and f'"{address}"' in line]
 
 
 def test_a_failing_endpoint_is_avoided_and_every_node_says_so(site, own):
@@ -87,7 +88,7 @@ def test_a_failing_endpoint_is_avoided_and_every_node_says_so(site, own):
         assert verdict(node, host, good.address)["reason"] == "Serving"
     explanation = site.front.api.call("POST", "/v1/explain", {"host": host}, expect=200).json()
     assert expected in [endpoint["verdict"] for endpoint in explanation["backends"][0]["endpoints"]]
-    assert any(step.startswith(f"penalty: node {site.owner.name} avoids {bad.address}") for step in explanation["steps"])
+    assert f"penalty: node {site.owner.name} avoids {bad.address} " in "\n".join(explanation["steps"])
     until(lambda: status(site, host) and gauge(site, bad.address) == ['avoided"} 1'], "the gauge", pause=0.02)
     assert gauge(site, good.address) == ['serving"} 1']
     bad.traffic_status = 200
@@ -101,7 +102,8 @@ def test_each_reason_reaches_the_status(site, own):
     addresses = {name: server.address for name, server in servers.items()}
     addresses["ConnectFailed"] = f"[::1]:{free_port()}"
     servers["Ejected"].traffic_status = servers["Down"].status = 503
-    extras = {"Backup": {"backup": True}, "Draining": {"weight": 0}, "ConnectFailed": {"healthCheck": {"enabled": False}}}
+    extras = {"Backup": {"backup": True}, "Draining": {"weight": 0},
+              "ConnectFailed": {"healthCheck": {"enabled": False}}}
     host = site.serve(endpoints=[{"address": address, **extras.get(name, {})} for name, address in addresses.items()],
                       healthCheck=CHECK, passiveCheck={"failures": 1, "on": ["Status"], "eject": "10m"}, **DEFAULT)
 

@@ -131,7 +131,7 @@ static void test_healthy_endpoints_get_their_weights(void **state UNUSED)
         struct workload load = ample(2);
         load.service_ms = i % 2 == 0 ? 1 : 50;
         load.servers[1].weight = weights[i / 2];
-        double share = 100.0 / (weights[i / 2] + 1);
+        double share = 100.0 / (load.servers[1].weight + 1);
         check_first_share("by weight", load, share - 2, share + 2);
     }
 }
