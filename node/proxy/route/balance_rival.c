@@ -114,8 +114,11 @@ static const struct set_entry *challenge(const struct endpoint_set *set,
 {
     struct endpoint *endpoint = holder.entry->endpoint;
     int rivals = is_failing(endpoint) ? RIVALS_OF_FAILING : 1;
+    /* Without outcomes, as for UDP and for owners, a stream cannot be told from a queue. The holder
+     * may then draw itself, and so keeps a part of its turns. */
+    const struct set_entry *left_out = outcomes_are_watched(endpoint) ? holder.entry : NULL;
     for (int i = 0; i < rivals; i++) {
-        struct contender rival = draw_rival(set, ask, holder.entry);
+        struct contender rival = draw_rival(set, ask, left_out);
         if (rival.entry == NULL) {
             break;
         }

@@ -45,6 +45,11 @@ static inline struct outcomes *outcomes_peek(const struct endpoint *endpoint)
     return atomic_load_explicit(&endpoint->outcomes, memory_order_acquire);
 }
 
+static inline bool outcomes_are_watched(const struct endpoint *endpoint)
+{
+    return atomic_load_explicit(&endpoint->sent, memory_order_relaxed) != 0;
+}
+
 /* Returns the number of a request that is sent. */
 static inline uint32_t outcomes_note_sent(struct endpoint *endpoint)
 {

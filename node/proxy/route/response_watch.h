@@ -46,7 +46,7 @@ static inline void response_watch_end(struct response_watch *watch, enum outcome
     }
 }
 
-/* The same for the response to an HTTP request. A TCP connection stays load until it ends. */
+/* The same for a response, which overtakes the earlier requests. */
 static inline void response_watch_answer(struct response_watch *watch, enum outcome outcome,
                                          uint64_t now_ms)
 {

@@ -201,7 +201,8 @@ struct proxy_verdict verdict_report(const struct endpoint_set *set, const struct
     if (set->counts_debt && loses_its_turns(endpoint, has_failures, now_ms)) {
         reasons |= VERDICT_BIT(AVOIDED);
         if (!has_failures) {
-            symptom = endpoint_good_ms(endpoint) == 0 ? SYMPTOM_HANGS : SYMPTOM_SLOW;
+            bool is_silent = outcomes_are_watched(endpoint) && endpoint_good_ms(endpoint) == 0;
+            symptom = is_silent ? SYMPTOM_HANGS : SYMPTOM_SLOW;
         }
     }
     if (still_fails_to_connect(endpoint, now_ms)) {

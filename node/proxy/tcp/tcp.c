@@ -207,7 +207,7 @@ static bool tcp_move(struct tcp *tcp, struct tcp_flow *flow)
         } else {
             in_flight_respond(&tcp->worker->io.poller.in_flight, &tcp->awaited,
                               flow->bytes - before);
-            response_watch_end(&tcp->watch, OUTCOME_SUCCESS, tcp->active_ms);
+            response_watch_answer(&tcp->watch, OUTCOME_SUCCESS, tcp->active_ms);
         }
     }
     if (LIKELY(moved == TCP_MOVED)) {

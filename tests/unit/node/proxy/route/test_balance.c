@@ -139,7 +139,8 @@ static void test_two_choices_avoid_the_loaded(void **state)
     for (int i = 0; i < 6400; i++) {
         count += pick(NULL, 0) == busy;
     }
-    assert_int_equal(count, 0); /* every rival takes its turn */
+    /* Without outcomes, only when it draws itself as the rival: 1 in 64, not 1 in 8. */
+    assert_in_range(count, 60, 140);
     configure(BALANCE_LEAST_CONN, weights, 8);
     busy = backend_endpoints(backend)->entries[3].endpoint; /* the same object */
     for (int i = 0; i < 1000; i++) {
