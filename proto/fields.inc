@@ -840,7 +840,7 @@ MESSAGE(endpoint_address,
 MESSAGE(endpoint_verdict,
     FIELD(reason, ADVANCED, "0.6", "See Verdicts (in the manual).")
     FIELD(message, ADVANCED, "0.6", "The explanation as text.")
-    FIELD(node, ADVANCED, "0.6", "The node whose verdict this is.")
+    FIELD(node, ADVANCED, "0.6", "The node whose traffic shows this. It is absent if the reason follows from the spec or the health check.")
 )
 MESSAGE(endpoint_observer,
     FIELD(node, ADVANCED, "0.1", "The name of the node.")

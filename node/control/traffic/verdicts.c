@@ -334,7 +334,12 @@ static Skein__EndpointVerdict *to_message(const struct finding *finding, bool na
     skein__endpoint_verdict__init(message);
     message->has_reason = true;
     message->reason = shown[finding->verdict.reason].reason;
-    message->node = finding->node[0] != '\0' ? mem_strdup(finding->node) : NULL;
+    /* What follows from the spec and the health is the same on every node. */
+    enum verdict_reason reason = finding->verdict.reason;
+    if (is_worth_a_report(finding->verdict) || reason == VERDICT_RAMPING ||
+        reason == VERDICT_FULL) {
+        message->node = mem_strdup(finding->node);
+    }
     const char *cause = verdict_cause(finding->verdict);
     if (cause[0] != '\0') {
         message->message = names_address && finding->is_local
