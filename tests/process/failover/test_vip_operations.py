@@ -115,7 +115,8 @@ def test_only_nodes_that_hear_heartbeats_count(start):
     block = [f"iif eth0 udp dport {HEARTBEAT_PORT} drop"]
     deaf.filter(block)
     until(lambda: set(status(holder)["standbys"]) == {node.name for node in others} - {deaf.name}, "it is replaced")
-    wait_warning(lab.nodes, f"lack a majority.* by {deaf.name};")
+    # Half a second after the holder, the standbys also miss that node's vote, and count as "others".
+    wait_warning(lab.nodes, f"lack a majority.* by {deaf.name}( and others)?;")
     for node in others:
         node.filter(block)
     wait_warning(lab.nodes, "there is no standby")
