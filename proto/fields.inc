@@ -955,6 +955,27 @@ MESSAGE(tracing,
     FIELD(headers, ADVANCED, "0.3", "Headers for the collector, as `name=value,name=value`. They are encrypted and never shown.")
     FIELD(ca, ADVANCED, "0.3", "PEM certificates that verify the collector. Default: the system's trust store.")
 )
+MESSAGE(alerts,
+    FIELD(webhooks, ADVANCED, "0.6", "The receivers of incidents. Default: none. Up to 8 entries.", .count_max = 8)
+    FIELD(heartbeat, ADVANCED, "0.6", "A URL that the cluster requests regularly, so that its service notices when all nodes are dead. Default: none.")
+    FIELD(cluster_name, ADVANCED, "0.6", "The name of this cluster in messages. Default: `skein`. Up to 63 bytes.", .text_max = 63)
+    FIELD(open_after, ADVANCED, "0.6", "How long a problem must last to become an incident. Default: 30s. Range: 1s to 1h.", .range_max = 3600000, .range_min = 1000)
+    FIELD(close_after, ADVANCED, "0.6", "How long a problem must be gone before its incident closes. Default: 1m. Range: 1s to 1h.", .range_max = 3600000, .range_min = 1000)
+)
+MESSAGE(alert_webhook,
+    FIELD(name, ADVANCED, "0.6", "A unique name, by which a write without the secrets keeps the stored ones. Required.")
+    FIELD(url, ADVANCED, "0.6", "The URL to which messages are posted. It is encrypted and never shown. Default: the stored one.")
+    FIELD(format, ADVANCED, "0.6", "The form of the body. Default: `Json`.")
+    FIELD(authorization, ADVANCED, "0.6", "The value of the Authorization header. It is encrypted and never shown. Default: the stored one.")
+    FIELD(ca, ADVANCED, "0.6", "PEM certificates that verify the receiver. Default: the system's trust store.")
+    FIELD(severity, ADVANCED, "0.6", "The lowest severity that is sent. Default: `Warning`.")
+    FIELD(namespaces, ADVANCED, "0.6", "Sends only the incidents of these namespaces. Default: all incidents, also those of nodes. Up to 64 entries.", .count_max = 64)
+)
+MESSAGE(alert_heartbeat,
+    FIELD(url, ADVANCED, "0.6", "The URL. It is encrypted and never shown. Default: the stored one.")
+    FIELD(interval, ADVANCED, "0.6", "The time between two requests. Default: 1m. Range: 1s to 1d.", .range_max = 86400000, .range_min = 1000)
+    FIELD(ca, ADVANCED, "0.6", "PEM certificates that verify the service. Default: the system's trust store.")
+)
 MESSAGE(settings_spec,
     FIELD(timeouts, ADVANCED, "0.1", "Timeouts. A route's values override those of Settings.")
     FIELD(tls, ADVANCED, "0.1", "TLS defaults for clients.", .recheck = RECHECK_NESTED)
@@ -988,6 +1009,7 @@ MESSAGE(settings_spec,
     FIELD(namespace_quota, ADVANCED, "0.4", "The quota (in the manual) of each namespace, unless its Namespace sets another. Default: that of each field.")
     FIELD(deny_from, ADVANCED, "0.4", "CIDRs or address lists (in the manual) of the clients that are refused on every route and port. Default: none. Up to 4,096 entries.", .count_max = 4096, .recheck = RECHECK_RULES)
     FIELD(cluster_ca, ADVANCED, "0.5", "The CA (in the manual) for routes with `tls.clusterCa`. Default: none.")
+    FIELD(alerts, ADVANCED, "0.6", "When problems become incidents, and where those are sent. Default: they are kept, and not sent.")
 )
 MESSAGE(settings_status,
     FIELD(warnings, ADVANCED, "0.1", "Problems that do not prevent the object from being stored.")
@@ -1569,6 +1591,7 @@ FEATURE("0.5.0", "UdpRoute", "to.headers.response.namePattern", NULL, NULL)
 FEATURE("0.5.0", "UdpRoute", "to.headers.response.secretValue", NULL, NULL)
 FEATURE("0.5.0", "VirtualAddress", "mode", "Shared", NULL)
 FEATURE("0.6.0", "Backend", "sendContinue", NULL, "*")
+FEATURE("0.6.0", "Settings", "alerts", NULL, "*")
 #undef FEATURE
 #endif
 

@@ -271,6 +271,20 @@ struct admin_ops {
     int (*explain)(void *ctx, const json_t *question, const char *scope, json_t **ret_json,
                    struct err_info *err);
 
+    /* A new array of the problems of a namespace ("": all) as the API shows them, the most severe
+     * and then the oldest first. It lacks the codes with PROBLEM_ON_REQUEST. May be NULL. */
+    json_t *(*problems)(void *ctx, const char *namespace_);
+    /* Whether one of those is about the object, or about an endpoint or Backend that it uses. It
+     * computes no status. */
+    bool (*has_problem)(void *ctx, const struct kind *kind, const char *id);
+
+    /* A new array of incidents as the API shows them, the latest first. May be NULL. */
+    json_t *(*incidents)(void *ctx, const char *namespace_, size_t limit);
+    /* Sends a test message to the named webhook (NULL: to all, and a heartbeat). Unless it fails,
+     * done is called later. RC_NOT_FOUND: Settings have no such receiver. */
+    int (*test_alerts)(void *ctx, const char *webhook, admin_json_done done, void *arg,
+                       struct err_info *err);
+
     /* Asks all nodes and merges their responses. Unless it fails, done is called later. */
     int (*tier)(void *ctx, enum admin_tier_query query, json_t *params, admin_json_done done,
                 void *arg, struct err_info *err);

@@ -15,6 +15,7 @@
 #include "node/control/impact/impact.h"
 #include "node/control/ownership/load.h"
 #include "node/control/policy/policies.h"
+#include "node/control/problems/problems.h"
 #include "node/control/purge/purge_ops.h"
 #include "node/control/routing/reservation.h"
 #include "node/control/routing/routing_lists.h"
@@ -516,6 +517,8 @@ const struct admin_ops node_admin_ops = {
     .node_hosts = op_node_hosts,
     .preview = op_preview,
     .explain = op_explain,
+    .problems = problems_list,
+    .has_problem = problems_explain_object,
     .tier = tier_query,
     .ready = op_ready,
     .restart_reason = node_restart_reason,

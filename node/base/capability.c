@@ -39,6 +39,8 @@ static const char *first_version(enum capability capability)
     case CAPABILITY_OFFLOADED_TLS:
     case CAPABILITY_APP_ORIGINS:
         return "0.5.0";
+    case CAPABILITY_INCIDENTS:
+        return "0.6.0";
     }
     return SKEIN_VERSION;
 }

@@ -35,6 +35,7 @@ enum capability {
     CAPABILITY_ISSUERS, /* the cluster CA, a second ACME CA, profiles and IP addresses */
     CAPABILITY_OFFLOADED_TLS,
     CAPABILITY_APP_ORIGINS, /* CORS origins such as capacitor://localhost and null */
+    CAPABILITY_INCIDENTS,
 };
 
 /* The version of a member is empty until gossip reports it. Both functions then return false. */

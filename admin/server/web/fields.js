@@ -17,7 +17,7 @@ export const SPEC_ORDER = {
   Endpoint: ["backend", "address", "weight", "state", "backup", "healthCheck", "zone"],
   EndpointDrain: ["reason"],
   AddressList: ["networks", "allowNamespaces", "description", "digest", "packed"],
-  Settings: ["dotSegments", "mergeSlashes", "retries", "balance", "healthCheck", "tls", "hsts", "requiredHsts", "acme", "clusterCa", "trustedProxies", "admission", "endpointPolicy", "denyFrom", "forwarded", "headers", "uniqueId", "headerNameCase", "compression", "timeouts", "limits", "namespaceQuota", "errorPages", "cache", "accessLog", "captures", "tracing", "emptyRequests", "closedClient", "encryptForwarding", "blockCrashingRoutes", "forgetDeadMembersAfter"],
+  Settings: ["dotSegments", "mergeSlashes", "retries", "balance", "healthCheck", "tls", "hsts", "requiredHsts", "acme", "clusterCa", "trustedProxies", "admission", "endpointPolicy", "denyFrom", "forwarded", "headers", "uniqueId", "headerNameCase", "compression", "timeouts", "limits", "namespaceQuota", "errorPages", "cache", "accessLog", "captures", "tracing", "alerts", "emptyRequests", "closedClient", "encryptForwarding", "blockCrashingRoutes", "forgetDeadMembersAfter"],
   Shard: ["routeSelector", "namespaceSelector", "nodeSelector", "owners", "domain", "mode", "description"],
   Node: ["labels", "drain"],
   VirtualAddress: ["address", "interface", "shard", "nodeSelector", "prefer", "quorum", "mode", "detectionTime"],

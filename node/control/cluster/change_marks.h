@@ -14,8 +14,9 @@
 struct object;
 
 /* Besides hosts, Backends and namespaces, these names are marked. */
-#define CHANGE_ACME    "ACME state"
-#define CHANGE_REPORTS "any report"
+#define CHANGE_ACME     "ACME state"
+#define CHANGE_PROBLEMS "any problem"
+#define CHANGE_REPORTS  "any report"
 
 /* Each half of the result is a slot. */
 uint32_t change_slot(const char *name);

@@ -25,6 +25,7 @@ enum fact_topic {
     FACT_LISTENERS = 8, /* listeners.h */
     FACT_REPORTS = 12,  /* traffic/reports.h */
     FACT_CRASHES = 13,  /* crash/crash_guard.c */
+    FACT_PROBLEMS = 14, /* problems/problem_table.h */
 
     FACT_ZONE_LOAD = 17,     /* ownership/zone_load.h */
     FACT_BLOCKED_PORTS = 31, /* ownership/blocked_ports.h */

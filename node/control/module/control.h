@@ -40,8 +40,9 @@
     X(list_parts)                                                                                  \
     X(bans)                                                                                        \
     X(cert_checks)                                                                                 \
-    X(writes) /* responds to writers once the rows above have applied their writes */              \
-    X(purges) /* continues with the writes that have just ended */
+    X(problems) /* collects the findings after the ticks of the rows above */                      \
+    X(writes)   /* responds to writers once the rows above have applied their writes */            \
+    X(purges)   /* continues with the writes that have just ended */
 
 #define X(name) MODULE_##name,
 enum module_id { MODULE_TABLE(X) MODULE_NONE };
@@ -63,6 +64,8 @@ struct reservation {
     bool has_waiters; /* local writes that were blocked have not had their turn yet */
 };
 
+struct findings;
+
 /* The node owns this. Pointers are NULL until their object exists. */
 struct control {
     const struct settings *settings;
@@ -79,6 +82,8 @@ struct control {
     struct routing *routing;
     struct proxy *proxy;
     struct admin *admin;
+    /* Adds the findings of the node's parts that are not modules. May be NULL. */
+    void (*find_problems)(struct control *control, struct findings *findings);
     uint64_t change_count; /* counts applied changes; starts at a value no earlier run had */
     struct reservation reservation;
 

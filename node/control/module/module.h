@@ -12,6 +12,7 @@
 
 #include <jansson.h>
 
+struct findings;
 struct key_ring;
 struct object;
 struct objects_change;
@@ -53,6 +54,9 @@ struct module {
     /* Runs once a second. */
     void (*tick)(void *self, struct control *control);
     bool ticks_when_retired;
+
+    /* Runs once a second while the node serves, and adds all that is wrong now; see findings.h. */
+    void (*problems)(void *self, struct findings *findings);
 
     /* These three add to an object's filled status, an explanation and the Prometheus text. */
     void (*status)(const void *self, const struct object *object);

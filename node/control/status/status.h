@@ -64,6 +64,14 @@ void alias_warnings_finish(const struct alias_warnings *warnings);
 void status_backend_problems(const struct routing *routing, const struct object *route,
                              json_t *cache, json_t *problems);
 
+/* Visits the Backends of a route of any kind until `visit` returns true, and returns that. Other
+ * kinds have none. */
+bool status_any_backend(const struct routing *routing, const struct kind *kind, const char *id,
+                        bool (*visit)(void *arg, const char *backend), void *arg);
+
+/* Writes "NAMESPACE/ADDRESS", the subject of the problems of an Endpoint, and returns `out`. */
+const char *status_endpoint_subject(const char *id, char out[OBJECT_ID_MAX + 1]);
+
 /* Appends text to a list of a status, which then owns it. NULL adds nothing. */
 void status_append(char ***list, size_t *count, char *text);
 

@@ -12,6 +12,7 @@
 #include "node/control/routing/routing_tcp.h"
 #include "node/control/status/status.h"
 
+#include <stdio.h>
 #include <string.h>
 
 /* ---- drains and health checks of endpoints ---- */
@@ -196,6 +197,36 @@ void status_backend_problems(const struct routing *routing, const struct object 
                                        pool_backend_id(pool)));
         }
     }
+}
+
+bool status_any_backend(const struct routing *routing, const struct kind *kind, const char *id,
+                        bool (*visit)(void *arg, const char *backend), void *arg)
+{
+    struct used_pools pools = {.count = 0};
+    if (kind->descriptor == &skein__route__descriptor) {
+        const struct route *entry = route_entry(routing, id, NULL);
+        if (entry != NULL) {
+            pools = (struct used_pools){.items = entry->pools, .count = entry->pool_count};
+        }
+    } else if (kind_is_port_route(kind)) {
+        const struct tcp_route *entry = tcp_route_find(routing, kind, id);
+        if (entry != NULL) {
+            pools = (struct used_pools){.items = entry->pools, .count = entry->pool_count};
+        }
+    }
+    bool found = false;
+    for (size_t i = 0; i < pools.count && !found; i++) {
+        found = visit(arg, pool_backend_id(pools.items[i]));
+    }
+    return found;
+}
+
+const char *status_endpoint_subject(const char *id, char out[OBJECT_ID_MAX + 1])
+{
+    const char *address = strrchr(id, '/');
+    (void)snprintf(out, OBJECT_ID_MAX + 1, "%.*s%s", (int)strcspn(id, "/"), id,
+                   address != NULL ? address : "");
+    return out;
 }
 
 static void warn_of_client_ports(const struct pool *pool, const struct object *route)

@@ -9,6 +9,7 @@
 #include "node/control/cluster/change_marks.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_probe_tls.h"
+#include "node/control/status/status.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/route_oidc.h"
 
@@ -68,6 +69,18 @@ static void add_pool(const struct status_sources *sources, const struct pool *po
     }
     for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
         add(inputs, sources->report_slot(node->id));
+    }
+}
+
+static void add_endpoint_problems(const struct pool *pool, struct admin_status_inputs *inputs)
+{
+    if (pool->endpoint_count > REPORTED_ENDPOINTS_MAX) {
+        add(inputs, change_slot(CHANGE_PROBLEMS));
+        return;
+    }
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
+        char subject[OBJECT_ID_MAX + 1];
+        add(inputs, change_slot(status_endpoint_subject(node->id, subject)));
     }
 }
 
@@ -151,6 +164,7 @@ void status_inputs(const struct status_sources *sources, const struct object *ob
     }
     if (pool != NULL) {
         add_pool(sources, pool, ret_inputs);
+        add_endpoint_problems(pool, ret_inputs);
     }
 }
 

@@ -187,6 +187,16 @@ struct proxy_verdict verdicts_lasting(const struct verdicts *verdicts,
     return finding.verdict;
 }
 
+struct proxy_verdict verdicts_of_traffic(const struct verdicts *verdicts, const char *id)
+{
+    const struct endpoint_node *node = endpoint_find(verdicts->routing, id);
+    struct finding finding = {0};
+    if (node != NULL && reason_by_spec(node) <= VERDICT_BACKUP) {
+        add_reports(verdicts, id, "", &finding);
+    }
+    return finding.verdict;
+}
+
 /* ---- reporting ---- */
 
 /* The health check has its own way to the other nodes. */

@@ -28,6 +28,10 @@ void verdicts_tick(struct verdicts *verdicts);
 struct proxy_verdict verdicts_lasting(const struct verdicts *verdicts,
                                       const struct endpoint_node *node);
 
+/* The worst lasting verdict that traffic gives an endpoint that is in use and not down. Any other
+ * endpoint has VERDICT_SERVING here. */
+struct proxy_verdict verdicts_of_traffic(const struct verdicts *verdicts, const char *id);
+
 /* A clause such as "it fails", or "" for an endpoint that serves. */
 const char *verdict_cause(struct proxy_verdict verdict);
 

@@ -43,8 +43,8 @@ spec:
             description: "The desired configuration."
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - rule: "size(dyn(self)) <= (has(dyn(self).timeouts)?1:0)+(has(dyn(self).tls)?1:0)+(has(dyn(self).forwarded)?1:0)+(has(dyn(self).trustedProxies)?1:0)+(has(dyn(self).limits)?1:0)+(has(dyn(self).dotSegments)?1:0)+(has(dyn(self).errorPages)?1:0)+(has(dyn(self).headers)?1:0)+(has(dyn(self).hsts)?1:0)+(has(dyn(self).requiredHsts)?1:0)+(has(dyn(self).retries)?1:0)+(has(dyn(self).balance)?1:0)+(has(dyn(self).healthCheck)?1:0)+(has(dyn(self).accessLog)?1:0)+(has(dyn(self).captures)?1:0)+(has(dyn(self).uniqueId)?1:0)+(has(dyn(self).headerNameCase)?1:0)+(has(dyn(self).compression)?1:0)+(has(dyn(self).emptyRequests)?1:0)+(has(dyn(self).closedClient)?1:0)+(has(dyn(self).admission)?1:0)+(has(dyn(self).acme)?1:0)+(has(dyn(self).encryptForwarding)?1:0)+(has(dyn(self).blockCrashingRoutes)?1:0)+(has(dyn(self).forgetDeadMembersAfter)?1:0)+(has(dyn(self).endpointPolicy)?1:0)+(has(dyn(self).mergeSlashes)?1:0)+(has(dyn(self).tracing)?1:0)+(has(dyn(self).cache)?1:0)+(has(dyn(self).namespaceQuota)?1:0)+(has(dyn(self).denyFrom)?1:0)+(has(dyn(self).clusterCa)?1:0)"
-              message: "has an unknown field; expected only accessLog, acme, admission, balance, blockCrashingRoutes, cache, captures, closedClient, clusterCa, compression, denyFrom, dotSegments, emptyRequests, encryptForwarding, endpointPolicy, errorPages, forgetDeadMembersAfter, forwarded, headerNameCase, headers, healthCheck, hsts, limits, mergeSlashes, namespaceQuota, requiredHsts, retries, timeouts, tls, tracing, trustedProxies, uniqueId"
+            - rule: "size(dyn(self)) <= (has(dyn(self).timeouts)?1:0)+(has(dyn(self).tls)?1:0)+(has(dyn(self).forwarded)?1:0)+(has(dyn(self).trustedProxies)?1:0)+(has(dyn(self).limits)?1:0)+(has(dyn(self).dotSegments)?1:0)+(has(dyn(self).errorPages)?1:0)+(has(dyn(self).headers)?1:0)+(has(dyn(self).hsts)?1:0)+(has(dyn(self).requiredHsts)?1:0)+(has(dyn(self).retries)?1:0)+(has(dyn(self).balance)?1:0)+(has(dyn(self).healthCheck)?1:0)+(has(dyn(self).accessLog)?1:0)+(has(dyn(self).captures)?1:0)+(has(dyn(self).uniqueId)?1:0)+(has(dyn(self).headerNameCase)?1:0)+(has(dyn(self).compression)?1:0)+(has(dyn(self).emptyRequests)?1:0)+(has(dyn(self).closedClient)?1:0)+(has(dyn(self).admission)?1:0)+(has(dyn(self).acme)?1:0)+(has(dyn(self).encryptForwarding)?1:0)+(has(dyn(self).blockCrashingRoutes)?1:0)+(has(dyn(self).forgetDeadMembersAfter)?1:0)+(has(dyn(self).endpointPolicy)?1:0)+(has(dyn(self).mergeSlashes)?1:0)+(has(dyn(self).tracing)?1:0)+(has(dyn(self).cache)?1:0)+(has(dyn(self).namespaceQuota)?1:0)+(has(dyn(self).denyFrom)?1:0)+(has(dyn(self).clusterCa)?1:0)+(has(dyn(self).alerts)?1:0)"
+              message: "has an unknown field; expected only accessLog, acme, admission, alerts, balance, blockCrashingRoutes, cache, captures, closedClient, clusterCa, compression, denyFrom, dotSegments, emptyRequests, encryptForwarding, endpointPolicy, errorPages, forgetDeadMembersAfter, forwarded, headerNameCase, headers, healthCheck, hsts, limits, mergeSlashes, namespaceQuota, requiredHsts, retries, timeouts, tls, tracing, trustedProxies, uniqueId"
             properties:
               timeouts:
                 description: "Timeouts. A route's values override those of Settings."
@@ -1342,6 +1342,104 @@ spec:
                       message: "expected 10s to 365d"
                   root: {"description": "The number of the root that signs. Another number selects another key, which clients must trust. Default: 1. Range: 1 to 1,000.", "type": "integer", "minimum": 1, "maximum": 1000}
                   nextRoot: {"description": "The number of a root that `skeinctl ca` includes already, so that clients can trust it before it signs. Default: none. Range: 1 to 1,000.", "type": "integer", "minimum": 1, "maximum": 1000}
+              alerts:
+                description: "When problems become incidents, and where those are sent. Default: they are kept, and not sent."
+                type: "object"
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: "size(dyn(self)) <= (has(dyn(self).webhooks)?1:0)+(has(dyn(self).heartbeat)?1:0)+(has(dyn(self).clusterName)?1:0)+(has(dyn(self).openAfter)?1:0)+(has(dyn(self).closeAfter)?1:0)"
+                  message: "has an unknown field; expected only closeAfter, clusterName, heartbeat, openAfter, webhooks"
+                properties:
+                  webhooks:
+                    type: "array"
+                    description: "The receivers of incidents. Default: none. Up to 8 entries."
+                    items:
+                      type: "object"
+                      x-kubernetes-preserve-unknown-fields: true
+                      x-kubernetes-validations:
+                      - rule: "size(dyn(self)) <= (has(dyn(self).name)?1:0)+(has(dyn(self).url)?1:0)+(has(dyn(self).format)?1:0)+(has(dyn(self).authorization)?1:0)+(has(dyn(self).ca)?1:0)+(has(dyn(self).severity)?1:0)+(has(dyn(self).namespaces)?1:0)"
+                        message: "has an unknown field; expected only authorization, ca, format, name, namespaces, severity, url"
+                      properties:
+                        name: {"description": "A unique name, by which a write without the secrets keeps the stored ones. Required.", "type": "string"}
+                        url: {"description": "The URL to which messages are posted. It is encrypted and never shown. Default: the stored one.", "type": "string"}
+                        format:
+                          description: "The form of the body. Default: `Json`."
+                          type: "string"
+                          enum: ["Json", "Text", "Alertmanager"]
+                        authorization: {"description": "The value of the Authorization header. It is encrypted and never shown. Default: the stored one.", "type": "string"}
+                        ca:
+                          description: "PEM certificates that verify the receiver. Default: the system's trust store. Give text, or `secretKeyRef`."
+                          x-kubernetes-preserve-unknown-fields: true
+                          properties:
+                            secretKeyRef:
+                              type: "object"
+                              description: "The key of a Secret that holds the value."
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                name: {"type": "string", "description": "The name of the Secret."}
+                                namespace: {"type": "string", "description": "The namespace of the Secret."}
+                                key: {"type": "string", "description": "The key in the Secret's data."}
+                              required: ["name", "namespace", "key"]
+                        severity:
+                          description: "The lowest severity that is sent. Default: `Warning`."
+                          type: "string"
+                          enum: ["Warning", "Critical"]
+                        namespaces:
+                          type: "array"
+                          description: "Sends only the incidents of these namespaces. Default: all incidents, also those of nodes. Up to 64 entries."
+                          items: {"type": "string"}
+                          maxItems: 64
+                    maxItems: 8
+                  heartbeat:
+                    description: "A URL that the cluster requests regularly, so that its service notices when all nodes are dead. Default: none."
+                    type: "object"
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - rule: "size(dyn(self)) <= (has(dyn(self).url)?1:0)+(has(dyn(self).interval)?1:0)+(has(dyn(self).ca)?1:0)"
+                      message: "has an unknown field; expected only ca, interval, url"
+                    properties:
+                      url: {"description": "The URL. It is encrypted and never shown. Default: the stored one.", "type": "string"}
+                      interval:
+                        description: "The time between two requests. Default: 1m. Range: 1s to 1d."
+                        type: "string"
+                        maxLength: 100
+                        x-kubernetes-validations:
+                        - rule: "self.matches(r'^\\s*([0-9]*\\.?[0-9]+\\s*(m|(?i:d|h|s|ms|msec|(day|hr|hour|min|minute|sec|(milli)?second)s?))\\s*)+$')"
+                          message: "expected a duration such as 500ms or 1h30m"
+                        - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1000ms') && duration(self) <= duration('86400000ms')"
+                          message: "expected 1s to 1d"
+                      ca:
+                        description: "PEM certificates that verify the service. Default: the system's trust store. Give text, or `secretKeyRef`."
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          secretKeyRef:
+                            type: "object"
+                            description: "The key of a Secret that holds the value."
+                            x-kubernetes-preserve-unknown-fields: true
+                            properties:
+                              name: {"type": "string", "description": "The name of the Secret."}
+                              namespace: {"type": "string", "description": "The namespace of the Secret."}
+                              key: {"type": "string", "description": "The key in the Secret's data."}
+                            required: ["name", "namespace", "key"]
+                  clusterName: {"description": "The name of this cluster in messages. Default: `skein`. Up to 63 bytes.", "type": "string"}
+                  openAfter:
+                    description: "How long a problem must last to become an incident. Default: 30s. Range: 1s to 1h."
+                    type: "string"
+                    maxLength: 100
+                    x-kubernetes-validations:
+                    - rule: "self.matches(r'^\\s*([0-9]*\\.?[0-9]+\\s*(m|(?i:d|h|s|ms|msec|(day|hr|hour|min|minute|sec|(milli)?second)s?))\\s*)+$')"
+                      message: "expected a duration such as 500ms or 1h30m"
+                    - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1000ms') && duration(self) <= duration('3600000ms')"
+                      message: "expected 1s to 1h"
+                  closeAfter:
+                    description: "How long a problem must be gone before its incident closes. Default: 1m. Range: 1s to 1h."
+                    type: "string"
+                    maxLength: 100
+                    x-kubernetes-validations:
+                    - rule: "self.matches(r'^\\s*([0-9]*\\.?[0-9]+\\s*(m|(?i:d|h|s|ms|msec|(day|hr|hour|min|minute|sec|(milli)?second)s?))\\s*)+$')"
+                      message: "expected a duration such as 500ms or 1h30m"
+                    - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1000ms') && duration(self) <= duration('3600000ms')"
+                      message: "expected 1s to 1h"
           status:
             type: "object"
             description: "Written by skein-kube."

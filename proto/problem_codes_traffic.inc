@@ -1,0 +1,43 @@
+/* Problems of endpoints, routes and certificates. */
+X(EndpointUnresolved, EndpointUnresolved, WARNING, 0,
+  "The DNS name of an endpoint does not resolve.",
+  "Correct the name or its DNS record, or repair the name server.")
+X(EndpointDown, EndpointUnresolved, WARNING, 0, "An endpoint fails its health check.",
+  "Repair or remove the endpoint, or correct the `healthCheck` of its Backend.")
+X(EndpointUnreachable, EndpointUnresolved, WARNING, 0, "Connections to an endpoint fail.",
+  "Start the application, check its address and the firewall, or remove the endpoint.")
+X(EndpointHanging, EndpointUnresolved, WARNING, 0,
+  "An endpoint accepts requests and does not respond.",
+  "Restart the application, or take it out with `skeinctl drain endpoint`.")
+X(EndpointFailing, EndpointUnresolved, WARNING, 0,
+  "An endpoint fails more requests than the others, or is ejected.",
+  "Read the application's log, or take it out with `skeinctl drain endpoint`.")
+X(EndpointSlow, EndpointUnresolved, WARNING, 0,
+  "An endpoint is much slower than the others, so it gets fewer requests.",
+  "Check the load of its machine, or lower its `weight`.")
+X(BackendDegraded, BackendDegraded, WARNING, 0,
+  "Four or more endpoints of a Backend have problems.",
+  "List them with `skeinctl get endpoints --troubled`, and look for a common cause.")
+X(TrafficFailing, TrafficFailing, CRITICAL, 0,
+  "At least 5% of a route's requests fail, and no other problem explains it.",
+  "Find the reason code with `skeinctl tail HOST`, and read the application's log.")
+X(WafBypassed, WafBypassed, WARNING, 0,
+  "Requests pass uninspected, because the WAF gives no verdict.",
+  "Check `skein-waf` and its Backend.")
+X(RequestsRefused, RequestsRefused, NOTICE, PROBLEM_JOINS_STATUS,
+  "Skein refuses many requests of a route, for example with 429 or 403.",
+  "If the clients are yours, raise the limit or correct the rule. Otherwise ban them.")
+X(HandshakesRefused, HandshakesRefused, CRITICAL, PROBLEM_JOINS_STATUS,
+  "Clients refuse the certificate of a host.",
+  "Upload a certificate that covers the host, together with its intermediates.")
+X(CertificateInvalid, CertificateInvalid, CRITICAL, PROBLEM_IS_EVIDENT,
+  "A Certificate has expired, is not valid yet, or cannot be used.",
+  "Replace it with `skeinctl create certificate --force`, or delete it.")
+X(CertificateExpiring, CertificateInvalid, WARNING, PROBLEM_IS_EVIDENT,
+  "A Certificate expires soon.", "Renew it. With ACME, see why the order fails.")
+X(TlsMaterialOutdated, TlsMaterialOutdated, WARNING, PROBLEM_IS_EVIDENT,
+  "An intermediate, CA, CRL or OCSP response has expired or cannot be used.",
+  "Replace what the message names.")
+X(ProblemsOmitted, ProblemsOmitted, WARNING, 0,
+  "A node has found more problems than it can list.",
+  "Repair those that are listed. `skeinctl get --troubled` has no such limit.")
