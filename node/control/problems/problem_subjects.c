@@ -3,6 +3,7 @@
  */
 #include "node/control/problems/problems_int.h"
 
+#include "admin/server/show.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/module/control.h"
 #include "node/control/status/status.h"

@@ -3,6 +3,7 @@
  */
 #include "node/control/problems/problems_int.h"
 
+#include "admin/server/admin.h"
 #include "admin/server/problem.h"
 #include "gossip/net/gossip_net.h"
 #include "node/base/metrics_text.h"
