@@ -95,6 +95,9 @@ operations:
   GET /v1/traffic/history: {id: getTrafficHistory, tag: Traffic, response: TrafficHistory}
   GET /v1/tail: {id: tail, tag: Traffic, response: Tail, required: [host]}
   GET /v1/totals: {id: getTotals, tag: Monitoring, response: Totals}
+  GET /v1/problems: {id: listProblems, tag: Monitoring, response: ProblemList}
+  GET /v1/incidents: {id: listIncidents, tag: Monitoring, response: IncidentList}
+  POST /v1/alerts/test: {id: testAlerts, tag: Monitoring, request: AlertTest, optional: true, response: AlertTestResult}
   GET /metrics: {id: getMetrics, tag: Monitoring, response: {text/plain: Text}}
   GET /healthz: {id: getLiveness, tag: Monitoring, response: {text/plain: Text}}
   GET /readyz: {id: getReadiness, tag: Monitoring, response: {text/plain: Text}}
@@ -269,6 +272,15 @@ parameters:
   troubled:
     description: Only objects whose status reports a problem.
     schema: {type: boolean}
+  severity:
+    description: Return only problems of at least this severity.
+    schema: {type: string, enum: [Notice, Warning, Critical]}
+  code:
+    description: Return only problems with this code.
+    schema: {type: string}
+  state:
+    description: Return only incidents in this state.
+    schema: {type: string, enum: [Open, Closed]}
   unadmitted:
     description: Return only objects that are not admitted.
     schema: {type: boolean}
@@ -594,6 +606,8 @@ schemas:
       port: {type: integer, description: The port of the request.}
       listener: {type: string, description: The Listener that receives the request.}
       problems: {type: array, items: {type: string}, description: The problems that the route's status reports.}
+      problemRecords: {type: array, items: {$ref: "#/components/schemas/ProblemRecord"},
+        description: "The listed problems of the route, its Certificate, Backends and endpoints."}
       matchedHost: {type: string, description: The exact or wildcard host that matches.}
       route: {type: string, description: "The matching route, as NAMESPACE/NAME."}
       action: {type: string, description: What the route does with the request.}
@@ -1010,6 +1024,85 @@ schemas:
       used: {type: object, additionalProperties: {type: string}, description: "For one namespace, its status.used."}
       quota: {type: object, additionalProperties: {type: string}, description: "For one namespace, its status.quota."}
       truncated: {type: boolean, description: Whether a limit left something out.}
+  ProblemList:
+    description: What is wrong now. The most severe problems come first, and then the oldest.
+    type: object
+    required: [items, counts, total, truncated]
+    properties:
+      items: {type: array, items: {$ref: "#/components/schemas/ProblemRecord"}, description: The problems.}
+      counts: {type: object, additionalProperties: {type: integer},
+        description: "The number of matching problems of each severity: Critical, Warning and Notice."}
+      total: {type: integer, description: "The number of matching problems, including those that are not listed."}
+      truncated: {type: boolean, description: Whether a limit left something out.}
+  ProblemRecord:
+    type: object
+    required: [id, code, severity, subject, nodes, since, message, remedy]
+    properties:
+      id: {type: string, description: Identifies the problem on every node.}
+      code: {type: string, description: The stable name of this type of problem. Later versions add codes.}
+      severity: {type: string, enum: [Notice, Warning, Critical], description: A Notice is shown but never sent.}
+      subject: {$ref: "#/components/schemas/ProblemSubject", description: What has the problem.}
+      nodes: {type: array, items: {type: string}, description: The nodes that find it. Empty if it is evident to all.}
+      since: {type: string, format: date-time,
+        description: "When it began. For a notice from the status of an object, the object's last change."}
+      message: {type: string, description: What is wrong.}
+      remedy: {type: string, description: What to do about it.}
+  ProblemSubject:
+    type: object
+    required: [kind, name]
+    properties:
+      kind: {type: string, description: "The kind of the subject, such as Route or Node."}
+      namespace: {type: string, description: The namespace of the subject.}
+      name: {type: string, description: "The name of the subject. For an Endpoint, its address."}
+      backend: {type: string, description: "For an Endpoint, one Backend that has the address."}
+  IncidentList:
+    description: Problems that have lasted, the latest first.
+    type: object
+    required: [items, truncated]
+    properties:
+      items: {type: array, items: {$ref: "#/components/schemas/IncidentRecord"}, description: The incidents.}
+      truncated: {type: boolean, description: Whether a limit left something out.}
+  IncidentRecord:
+    type: object
+    required: [id, problem, state, code, severity, subject, nodes, since, message, remedy]
+    properties:
+      id: {type: string, description: Identifies the incident on every node.}
+      problem: {type: string, description: The id of the problem.}
+      state: {type: string, enum: [Open, Closed], description: Whether the incident still lasts.}
+      code: {type: string, description: The code of the problem.}
+      severity: {type: string, enum: [Notice, Warning, Critical], description: The severity of the problem.}
+      subject: {$ref: "#/components/schemas/ProblemSubject", description: What had the problem.}
+      nodes: {type: array, items: {type: string}, description: The nodes that found it.}
+      since: {type: string, format: date-time, description: When the problem began.}
+      until: {type: string, format: date-time, description: "When the problem ended, if the incident is closed."}
+      message: {type: string, description: What was wrong.}
+      remedy: {type: string, description: What to do about it.}
+      deliveries: {type: array, items: {$ref: "#/components/schemas/IncidentDelivery"},
+        description: The state of each webhook. Absent in the list of one namespace.}
+  IncidentDelivery:
+    type: object
+    required: [webhook, state]
+    properties:
+      webhook: {type: string, description: The name of the webhook.}
+      state: {type: string, enum: [Sent, Pending, Dropped], description: What became of the latest message.}
+  AlertTest:
+    type: object
+    properties:
+      name: {type: string, description: The webhook to test. The default is all of them and the heartbeat.}
+  AlertTestResult:
+    type: object
+    required: [items]
+    properties:
+      items: {type: array, items: {$ref: "#/components/schemas/AlertTestItem"}, description: One result for each receiver.}
+  AlertTestItem:
+    type: object
+    required: [name, node, ok]
+    properties:
+      name: {type: string, description: "The name of the webhook, or (heartbeat)."}
+      node: {type: string, description: The node that sent the message.}
+      ok: {type: boolean, description: Whether the receiver accepted the message.}
+      status: {type: integer, description: The HTTP status of the receiver's response.}
+      error: {type: string, description: Why the message was not accepted.}
   TrafficHistory:
     type: object
     required: [node, nodes, truncated, stepSeconds, points]

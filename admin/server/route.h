@@ -98,6 +98,9 @@ void handle_totals(struct call *call); /* h_totals.c */
 void handle_bans(struct call *call);   /* h_bans.c */
 void handle_ban(struct call *call);
 void handle_unban(struct call *call);
+void handle_problems(struct call *call);  /* h_problems.c */
+void handle_incidents(struct call *call); /* h_incidents.c */
+void handle_alerts_test(struct call *call);
 void handle_purge(struct call *call); /* h_purge.c */
 void handle_web(struct call *call);   /* h_web.c */
 

@@ -264,6 +264,9 @@ void call_answer_metrics(struct call *call, const struct buf *text);
 
 /* ---- h_traffic.c ---- */
 
+/* An admin_json_done: responds with the JSON and releases the call, which is `arg`. */
+void call_answer_later(void *arg, json_t *json);
+
 /* Responds with the merged responses of all nodes. Takes `params`. */
 void call_ask_tier(struct call *call, enum admin_tier_query query, json_t *params);
 

@@ -56,7 +56,7 @@ static int read_scope(const struct call *call, json_t *params, struct err_info *
     return RC_OK;
 }
 
-static void on_merged(void *arg, json_t *json)
+void call_answer_later(void *arg, json_t *json)
 {
     struct call *call = arg;
     if (call->conn != NULL) {
@@ -76,7 +76,7 @@ void call_ask_tier(struct call *call, enum admin_tier_query query, json_t *param
     rc = rc != RC_OK ? rc : read_scope(call, params, &err);
     if (rc == RC_OK) {
         put_number(params, "timeoutMs", timeout_ms);
-        rc = view->ops->tier(view->ctx, query, params, on_merged, call, &err);
+        rc = view->ops->tier(view->ctx, query, params, call_answer_later, call, &err);
     }
     json_decref(params);
     if (rc == RC_OK) {
