@@ -131,7 +131,16 @@ struct member_seen {
     char id[MEMBER_ID_TEXT_MAX];
     char name[ADMIN_NAME_MAX];
     uint64_t hash;
+    struct member_history history;
 };
+
+struct member_history *members_history(struct node *node, size_t idx)
+{
+    char id[MEMBER_ID_TEXT_MAX];
+    status_member_id(gossip_member_at(node->control.core, idx)->id, id);
+    bool is_seen = idx < node->members_seen_count && strcmp(node->members_seen[idx].id, id) == 0;
+    return is_seen ? &node->members_seen[idx].history : NULL;
+}
 
 /* Of all that is states; measurements change all the time. */
 static uint64_t hash_states(const struct admin_member *member)
@@ -170,6 +179,7 @@ void members_turn(struct node *node)
         if (before != NULL && (!known || before[at].hash != seen[i].hash)) {
             tell(node, &seen[i], false);
         }
+        seen[i].history = known ? before[at].history : (struct member_history){0};
         at += known;
     }
     while (at < node->members_seen_count) {

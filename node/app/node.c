@@ -709,6 +709,7 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
     struct node node = {
         .control = {.settings = settings,
                     .ops = &node_admin_ops,
+                    .find_problems = node_find_problems,
                     .resolved = resolved,
                     .objects = objects_new(),
                     .routing = routing_new(),

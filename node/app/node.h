@@ -310,6 +310,12 @@ bool node_is_ready(const struct node *node, char *reason, size_t size);
 /* As admin_ops.restart_reason; ctx is the node. */
 const char *node_restart_reason(void *ctx);
 
+/* ---- node_problems.c and member_problems.c ---- */
+
+/* As control->find_problems. */
+void node_find_problems(struct control *control, struct findings *findings);
+void member_problems(struct node *node, struct findings *findings);
+
 /* ---- metrics.c ---- */
 
 /* As admin_ops.metrics; ctx is the node. */
@@ -343,6 +349,16 @@ size_t members_list(void *ctx, struct admin_member *ret_members, size_t cap);
 /* Tell who watches of members that are shown in another state than at the last call, and of those
  * that were forgotten. The first call only looks. */
 void members_turn(struct node *node);
+
+/* What member_problems.c remembers of a member. It starts zeroed. */
+struct member_history {
+    bool is_dead;
+    uint64_t revived_ms; /* when it last ceased to be dead */
+    uint64_t joining_ms; /* since when it has been joining */
+};
+
+/* `idx` is as for gossip_member_at. Returns NULL until members_turn has seen the member there. */
+struct member_history *members_history(struct node *node, size_t idx);
 
 /* Prometheus text, a series for each of the first hundred members besides this node. */
 void members_metrics(struct node *node, struct buf *out);

@@ -30,6 +30,17 @@ static disk_t disk_of(int rc)
                                : SKEIN__FACTS__CONDITION_FACT__DISK__Failing;
 }
 
+static int disk_rc(disk_t disk)
+{
+    static const int codes[] = {RC_OK, RC_TIMEOUT, RC_NO_SPACE};
+    for (size_t i = 0; i < ARRAY_LEN(codes); i++) {
+        if (disk_of(codes[i]) == disk) {
+            return codes[i];
+        }
+    }
+    return RC_IO;
+}
+
 /* NULL: nothing that can be read is said. Free it. */
 static fact_t *find(const struct gossip *core, uint64_t member)
 {
@@ -46,6 +57,7 @@ bool condition_of(const struct gossip *core, uint64_t member, struct condition *
     disk_t disk = fact->has_disk ? fact->disk : SKEIN__FACTS__CONDITION_FACT__DISK__Ok;
     *ret_condition = (struct condition){
         .disk = disk_name(disk),
+        .disk_rc = disk_rc(disk),
         .since_wall_ms = fact->has_disk_since_wall_ms ? fact->disk_since_wall_ms : 0,
         .local_health = fact->has_local_health ? fact->local_health : 0,
         .fitness = {.is_known = fact->has_faults,

@@ -19,6 +19,7 @@ struct condition_fitness {
 
 struct condition {
     const char *disk;       /* "Ok", "Stalled", "Full", "Failing"; static */
+    int disk_rc;            /* the same as RC_OK, RC_TIMEOUT, RC_NO_SPACE or RC_IO */
     char reason[200];       /* what is wrong with the disk, or "" */
     uint64_t since_wall_ms; /* the disk is not Ok, by that node's clock; 0: it is */
     uint32_t local_health;  /* gossip_local_health of that node */

@@ -10,6 +10,7 @@ import pytest
 
 from support.api import documents
 from support.cluster import SKEINCTL, Node
+from support.problems import await_no_problem, await_problem
 from support.wait import until
 
 
@@ -68,6 +69,11 @@ def test_members_are_told(cluster, watch):
     second.kill()
     until(lambda: "dead" in [m["state"] for m in told("r2")], "the watch tells of its death", 30)
     assert first.api.metrics()[alive[0]] == 0
+    for node in (first, cluster[2]):
+        problem = await_problem(node, "NodeDown", "r2")
+        assert problem["severity"] == "Critical" and second.gossip_address in problem["message"]
+    cluster.restart(second)
+    await_no_problem(first, "NodeDown", "r2")
 
 
 def test_a_watch_tells_of_every_state(cluster, watch):

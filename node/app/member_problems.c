@@ -1,0 +1,177 @@
+/*
+ * Finds the problems that the member table and the members' condition facts show. Every node finds
+ * the same ones, so a member that is dead, joining or of an older version need not report them.
+ */
+#include "node/app/node.h"
+
+#include "gossip/core/clock.h"
+#include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
+#include "node/control/module/findings.h"
+#include "proto/validate/validate.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    RELAPSE_MS = 60000,      /* a member that dies again so soon probably has a one-way link */
+    RELAPSE_HOLD_MS = 30000, /* so it must stay alive for this long */
+    STOPPED_MS = 10 * 60000, /* allows for a reboot */
+    JOINING_MS = 45000,
+};
+
+static struct problem_finding about(const struct gossip_member *member, enum problem_code code)
+{
+    return (struct problem_finding){.code = code, .kind = "Node", .subject = member->name};
+}
+
+/* ---- members that do not run ---- */
+
+/* A node that returns without its disk has its former name and a new identity. */
+static bool is_replaced(const struct gossip *core, const struct gossip_member *member)
+{
+    return status_is_running(status_find_member(core, member->name));
+}
+
+/* Under Kubernetes or an autoscaler, a node that stops is not expected to return. */
+static bool is_autoscaled(const struct node *node)
+{
+    const Skein__SettingsSpec *spec = objects_settings(node->control.objects);
+    return (spec != NULL && duration_ms(spec->forget_dead_members_after, 0) != 0) ||
+           getenv("KUBERNETES_SERVICE_HOST") != NULL;
+}
+
+static bool find_isolation(const struct gossip *core, struct findings *findings)
+{
+    struct node_names dead = {0};
+    for (size_t i = 1; i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        if (status_is_running(member)) {
+            return false;
+        }
+        if (member->state == MEMBER_DEAD && !is_replaced(core, member)) {
+            node_names_add(&dead, member->name);
+        }
+    }
+    if (dead.count > 1) {
+        struct problem_finding finding = about(gossip_member_at(core, 0), PROBLEM_NodeIsolated);
+        findings_add(findings, &finding, "it reaches no other member: %s are down or cut off",
+                     dead.text);
+    }
+    return dead.count > 1;
+}
+
+static void find_absence(const struct node *node, const struct gossip_member *member,
+                         const struct member_history *history, bool is_isolated,
+                         struct findings *findings)
+{
+    bool is_drained = drain_is_wanted(&node->drain, member);
+    if (member->state == MEMBER_DEAD) {
+        char addr[ADDR_TEXT_MAX];
+        struct problem_finding finding = about(member, PROBLEM_NodeDown);
+        finding.severity = is_drained ? SEVERITY_NOTICE : SEVERITY_CRITICAL;
+        finding.is_covered = is_isolated;
+        if (history->revived_ms != 0 && member->state_since_ms < history->revived_ms + RELAPSE_MS) {
+            finding.hold_ms = RELAPSE_HOLD_MS;
+        }
+        findings_add(findings, &finding, "it %sdoes not respond at %s",
+                     is_drained ? "is drained, and " : "", addr_format(&member->addr, addr));
+    } else if (!is_drained && !is_autoscaled(node)) {
+        struct problem_finding finding = about(member, PROBLEM_NodeStopped);
+        if (time_mono_ms() < member->state_since_ms + STOPPED_MS) {
+            finding.severity = SEVERITY_NOTICE;
+        }
+        findings_add(findings, &finding, "it was stopped, and has not returned");
+    }
+}
+
+/* ---- members that run ---- */
+
+/* The reason that a member publishes describes its worst fault, which has the highest bit. */
+static enum problem_code code_of_faults(uint32_t faults)
+{
+    static const struct {
+        uint32_t fault;
+        enum problem_code code;
+    } rows[] = {
+        {FITNESS_CONFIGURATION, PROBLEM_NodeUnconfigured},
+        {FITNESS_ALL_WORKERS, PROBLEM_NodeHung},
+        {FITNESS_LINK, PROBLEM_NodeCutOff}, /* also FITNESS_NAMES and FITNESS_ENDPOINTS */
+        {FITNESS_CONTROL, PROBLEM_NodeHung},
+        {FITNESS_BEHIND, PROBLEM_NodeBehind},
+        {FITNESS_WORKER, PROBLEM_NodeHung},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        if (faults >= rows[i].fault) {
+            return rows[i].code;
+        }
+    }
+    return PROBLEM_ClockWrong;
+}
+
+static void find_condition(const struct gossip_member *member, const struct condition *condition,
+                           const struct member_history *history, struct findings *findings)
+{
+    if (condition->disk_rc != RC_OK) {
+        struct problem_finding finding = about(
+            member, condition->disk_rc == RC_NO_SPACE ? PROBLEM_DiskFull : PROBLEM_DiskFailing);
+        findings_add(findings, &finding, "its disk is not writable: %s", condition->reason);
+    }
+    uint32_t faults = condition->fitness.faults;
+    if (faults != 0) {
+        struct problem_finding finding = about(member, code_of_faults(faults));
+        finding.severity = faults >= FITNESS_ALL_WORKERS ? SEVERITY_CRITICAL : SEVERITY_WARNING;
+        finding.is_covered = finding.code == PROBLEM_NodeBehind && condition->disk_rc != RC_OK;
+        findings_add(findings, &finding, "%s", condition->fitness.reason);
+    } else if (history->joining_ms != 0 && time_mono_ms() >= history->joining_ms + JOINING_MS) {
+        struct problem_finding finding = about(member, PROBLEM_NodeNotReady);
+        findings_add(findings, &finding, "%s",
+                     condition->fitness.reason[0] != '\0' ? condition->fitness.reason : "joining");
+    }
+}
+
+static void update_history(const struct gossip_member *member, struct member_history *history)
+{
+    if (history->is_dead && member->state != MEMBER_DEAD) {
+        history->revived_ms = time_mono_ms();
+    }
+    history->is_dead = member->state == MEMBER_DEAD;
+    enum catchup_state state = gossip_catchup_state(member);
+    if (!status_is_running(member) || member->ready || state == CATCHUP_CURRENT ||
+        state == CATCHUP_BEHIND || state == CATCHUP_UNKNOWN) {
+        history->joining_ms = 0;
+    } else if (history->joining_ms == 0) {
+        history->joining_ms = time_mono_ms();
+    }
+}
+
+void member_problems(struct node *node, struct findings *findings)
+{
+    const struct gossip *core = node->control.core;
+    bool is_isolated = find_isolation(core, findings);
+    bool clocks_differ = false, is_clock_named = false;
+    for (size_t i = 0; i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        struct member_history fresh = {0};
+        struct member_history *history = members_history(node, i);
+        history = history != NULL ? history : &fresh;
+        update_history(member, history);
+        struct condition condition;
+        if (!status_is_running(member)) {
+            if (!is_replaced(core, member)) {
+                find_absence(node, member, history, is_isolated, findings);
+            }
+        } else if (condition_of(core, member->id, &condition)) {
+            find_condition(member, &condition, history, findings);
+            is_clock_named = is_clock_named || (condition.fitness.faults & FITNESS_CLOCK) != 0;
+        }
+        clocks_differ = clocks_differ || gossip_clock_differs(core, member);
+    }
+    if (clocks_differ && !is_clock_named) {
+        const struct problem_finding finding = {
+            .code = PROBLEM_ClockWrong, .kind = "Cluster", .subject = "clocks"};
+        findings_add(findings, &finding,
+                     "they differ by more than 10 s, and no majority shows which one is wrong; "
+                     "`skeinctl cluster` has the offsets");
+    }
+}
