@@ -9,6 +9,7 @@
 #include "node/control/cluster/membership.h"
 #include "node/control/failover/vips_int.h"
 #include "node/control/ownership/ownership.h"
+#include "proto/compat/vip_fact.h"
 #include "proto/facts.pb-c.h"
 
 #include <inttypes.h>
@@ -77,6 +78,8 @@ static void publish_entry(struct vips *vips, const struct vip_entry *entry)
     (void)vips_problem_text(vips, entry, problem);
     problem[PROBLEM_TOLD_MAX] = '\0';
     fact.problem = problem[0] != '\0' ? problem : NULL;
+    fact.has_unselected = fact.problem != NULL;
+    fact.unselected = entry->is_unselected;
     struct vips_command_state command;
     vips_command_state(vips, entry, &command);
     fact.command = command.text[0] != '\0' ? command.text : NULL;
@@ -143,6 +146,7 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
     }
     *ret_told = (struct vips_told){
         .able = fact->able,
+        .is_unselected = vip_fact_is_unselected(fact),
         .yields = fact->yields,
         .gateway = fact->gateway,
         .holds = fact->holds,

@@ -64,6 +64,7 @@ struct vip_entry {
     bool is_reserved;  /* a member or the network needs the address; see vips_reserved.c */
     bool is_routed;    /* it is written as /32 or /128 */
     bool able;
+    bool is_unselected; /* `problem` is that a selector excludes this node */
     bool preferred;
     char problem[VIPS_PROBLEM_MAX]; /* why it is not able; "" when it is */
 
@@ -226,6 +227,7 @@ void vips_unpublish(struct vips *vips);
 /* What a member says of an address; false: nothing. */
 struct vips_told {
     bool able;
+    bool is_unselected;
     bool yields;
     uint32_t gateway;
     bool holds;

@@ -171,6 +171,7 @@ void vips_exclude_reserved(struct vips *vips)
         entry->is_reserved = is_reserved(reserved, &entry->addr, entry->anycast, entry->problem) ||
                              is_static_elsewhere(vips, entry, entry->problem);
         entry->able = entry->able && !entry->is_reserved;
+        entry->is_unselected = entry->is_unselected && !entry->is_reserved;
         if (entry->anycast && entry->is_reserved) {
             const char *interface = own_interface(reserved, &entry->addr);
             (void)snprintf(entry->link, sizeof(entry->link), "%s",

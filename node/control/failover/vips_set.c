@@ -67,6 +67,7 @@ static void judge_selectors(struct vip_entry *entry, const Skein__VirtualAddress
                             const struct objects *objects, const struct vips_self *self)
 {
     if (!selects(spec->node_selector, self)) {
+        entry->is_unselected |= entry->problem[0] == '\0';
         set_problem(entry, "spec.nodeSelector \"%.80s\" does not select this node",
                     spec->node_selector);
     }
@@ -78,6 +79,7 @@ static void judge_selectors(struct vip_entry *entry, const Skein__VirtualAddress
             set_problem(entry, "there is no Shard \"%.80s\"; create it, or leave spec.shard out",
                         spec->shard);
         } else if (!selects(shard->node_selector, self)) {
+            entry->is_unselected |= entry->problem[0] == '\0';
             set_problem(entry, "the Shard \"%.80s\" does not select this node", spec->shard);
         }
     }

@@ -123,9 +123,32 @@ static void see(const struct vips *vips, const struct vip_entry *entry, struct s
     }
 }
 
+/* How much a node's row says about why no node holds the address. */
+enum row_relevance { ROW_UNSELECTED, ROW_DOWN, ROW_UNABLE, ROW_ABLE, ROW_OBSTRUCTED };
+
+struct relevant_row {
+    const Skein__VirtualAddressNode *row; /* NULL: there are no rows */
+    enum row_relevance relevance;
+};
+
+static enum row_relevance relevance_of(const struct gossip_member *member,
+                                       const struct vips_told *told, bool stands)
+{
+    if (told->is_unselected) {
+        return ROW_UNSELECTED;
+    }
+    if (member->state > MEMBER_SUSPECT) {
+        return ROW_DOWN;
+    }
+    if (!told->holds && !stands && !told->able) {
+        return ROW_UNABLE;
+    }
+    return told->problem[0] == '\0' ? ROW_ABLE : ROW_OBSTRUCTED;
+}
+
 static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct vip_entry *entry,
                                            const struct gossip_member *member,
-                                           const struct seen *seen)
+                                           const struct seen *seen, struct relevant_row *best)
 {
     struct vips_told told = {0};
     char problem[VIPS_PROBLEM_MAX];
@@ -134,6 +157,7 @@ static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct
         vips_command_state(vips, entry, &command);
         memcpy(told.command, command.text, sizeof(told.command));
         told.able = entry->able;
+        told.is_unselected = entry->is_unselected;
         told.holds = entry->view.holds;
         (void)snprintf(told.link, sizeof(told.link), "%s", entry->link);
         (void)snprintf(told.problem, sizeof(told.problem), "%s",
@@ -157,21 +181,29 @@ static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct
         row->has_share = true;
         row->share = (int)(1000 * vips_share_of(vips, entry, member->id) + 0.5) / 10.0;
     }
+    enum row_relevance relevance = relevance_of(member, &told, stands);
+    if (best->row == NULL || relevance > best->relevance) {
+        *best = (struct relevant_row){row, relevance};
+    }
     return row;
 }
 
-static void add_nodes(const struct vips *vips, const struct vip_entry *entry,
-                      const struct seen *seen, Skein__VirtualAddressStatus *status)
+/* Returns the most relevant row. */
+static struct relevant_row add_nodes(const struct vips *vips, const struct vip_entry *entry,
+                                     const struct seen *seen, Skein__VirtualAddressStatus *status)
 {
     const struct gossip *core = vips->control->core;
     size_t count = gossip_member_count(core);
+    struct relevant_row best = {0};
     status->nodes = mem_array(count + 1, sizeof(Skein__VirtualAddressNode *));
     for (size_t i = 0; i < count; i++) {
-        Skein__VirtualAddressNode *row = node_row(vips, entry, gossip_member_at(core, i), seen);
+        Skein__VirtualAddressNode *row =
+            node_row(vips, entry, gossip_member_at(core, i), seen, &best);
         if (row != NULL) {
             status->nodes[status->n_nodes++] = row;
         }
     }
+    return best;
 }
 
 static int compare_names(const void *left, const void *right)
@@ -190,40 +222,19 @@ static void add_holders(Skein__VirtualAddressStatus *status)
     qsort(status->holders, status->n_holders, sizeof(char *), compare_names);
 }
 
-static bool is_unselected(const Skein__VirtualAddressNode *row)
+static char *vacancy_problem(struct relevant_row relevant, bool anycast)
 {
-    return row->problem != NULL && strstr(row->problem, "does not select this node") != NULL;
-}
-
-/* How much a node's row says about why no node holds the address. */
-static int relevance(const Skein__VirtualAddressNode *row)
-{
-    if (is_unselected(row)) {
-        return 0;
-    }
-    if (strcmp(row->state, "Down") == 0) {
-        return 1;
-    }
-    return strcmp(row->state, "Unable") == 0 ? 2 : row->problem == NULL ? 3 : 4;
-}
-
-static char *vacancy_problem(const Skein__VirtualAddressStatus *status, bool anycast)
-{
-    const Skein__VirtualAddressNode *best = NULL;
-    for (size_t i = 0; i < status->n_nodes; i++) {
-        best =
-            best == NULL || relevance(status->nodes[i]) > relevance(best) ? status->nodes[i] : best;
-    }
+    const Skein__VirtualAddressNode *best = relevant.row;
     if (best == NULL) {
         return mem_strdup("no node holds it yet");
     }
-    if (is_unselected(best)) {
+    if (relevant.relevance == ROW_UNSELECTED && best->problem != NULL) {
         return mem_printf("no node can hold it: %.400s or any other", best->problem);
     }
-    if (strcmp(best->state, "Down") == 0) {
+    if (relevant.relevance == ROW_DOWN) {
         return mem_printf("no node can hold it: %s is down", best->node);
     }
-    if (strcmp(best->state, "Unable") == 0) {
+    if (relevant.relevance == ROW_UNABLE) {
         return mem_printf("no node can hold it: %.400s",
                           best->problem != NULL ? best->problem : "no reason is known");
     }
@@ -234,11 +245,12 @@ static char *vacancy_problem(const Skein__VirtualAddressStatus *status, bool any
 }
 
 /* The owner's problem, else that of another node that could hold it. */
-static char *problem_of(const Skein__VirtualAddressStatus *status, bool anycast)
+static char *problem_of(const Skein__VirtualAddressStatus *status, struct relevant_row best,
+                        bool anycast)
 {
     const char *problem = NULL;
     if (status->owner == NULL && status->n_holders == 0) {
-        return vacancy_problem(status, anycast);
+        return vacancy_problem(best, anycast);
     }
     for (size_t i = 0; i < status->n_nodes; i++) {
         const Skein__VirtualAddressNode *row = status->nodes[i];
@@ -330,7 +342,7 @@ void vips_status(struct vips *vips, const struct object *object)
     }
     status->has_term = seen.term != 0;
     status->term = seen.term;
-    add_nodes(vips, entry, &seen, status);
+    struct relevant_row best = add_nodes(vips, entry, &seen, status);
     add_holders(status);
     const struct gossip_member *owner = member_with_id(vips->control->core, seen.owner);
     bool is_unreachable = owner != NULL && owner->state == MEMBER_DEAD && entry->able &&
@@ -338,7 +350,7 @@ void vips_status(struct vips *vips, const struct object *object)
     status->problem = is_unreachable ? mem_printf("its last holder %s is unreachable and may still "
                                                   "serve it; check the firewall between the nodes",
                                                   vips_member_name(vips, seen.owner, name))
-                                     : problem_of(status, entry->anycast);
+                                     : problem_of(status, best, entry->anycast);
     char *obstacle = failover_obstacle(vips, entry, &seen);
     if (obstacle != NULL) {
         status_append(&status->warnings, &status->n_warnings,
