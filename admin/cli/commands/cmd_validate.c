@@ -37,34 +37,18 @@ static size_t no_members(void *ctx, struct admin_member *members, size_t max)
     return 0;
 }
 
-/* A manifest may leave out a secret that the cluster has stored, as an export does. */
-static bool is_missing_secret(const struct kind *kind, const struct fault *fault)
-{
-    const char *field = strrchr(fault->path, '.');
-    const char *found =
-        field != NULL && kind->secrets != NULL ? strstr(kind->secrets, field) : NULL;
-    return found != NULL && strncmp(fault->text, "is missing", strlen("is missing")) == 0;
-}
-
-/* ctx counts the objects that leave out a secret. */
+/* A manifest may leave out a key that the cluster has stored, as an export does. ctx counts those.
+ */
 static bool check_offline(void *ctx, const struct kind *kind, const ProtobufCMessage *message,
                           struct faults *faults)
 {
-    struct faults found;
-    faults_init(&found);
-    struct cert_checks *checks = cert_checks_new(NULL);
-    bool is_known = check_tls(checks, kind, message, &found);
-    cert_checks_free(checks);
-    bool lacks_secret = false;
-    for (size_t i = 0; i < found.count; i++) {
-        if (is_missing_secret(kind, &found.items[i])) {
-            lacks_secret = true;
-        } else {
-            fault_field(faults, found.items[i].path, "%s", found.items[i].text);
-        }
+    if (certificate_lacks_key(kind, message)) {
+        ++*(size_t *)ctx;
+        return true;
     }
-    *(size_t *)ctx += lacks_secret;
-    faults_deinit(&found);
+    struct cert_checks *checks = cert_checks_new(NULL);
+    bool is_known = check_tls(checks, kind, message, faults);
+    cert_checks_free(checks);
     return is_known;
 }
 

@@ -59,6 +59,9 @@ struct faults;
 MUST_CHECK bool check_tls(struct cert_checks *checks, const struct kind *kind,
                           const ProtobufCMessage *message, struct faults *faults);
 
+/* Whether this is a Certificate that lacks a private key. check_tls then reports only that. */
+bool certificate_lacks_key(const struct kind *kind, const ProtobufCMessage *message);
+
 /* The part of check_tls that can fail for an effective Route whose sources have each passed it. */
 void check_merged_tls(const Skein__RouteSpec *spec, struct faults *faults);
 

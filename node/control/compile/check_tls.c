@@ -33,6 +33,19 @@ static void check_keys(const Skein__CertificateSpec *spec, struct faults *faults
     }
 }
 
+bool certificate_lacks_key(const struct kind *kind, const ProtobufCMessage *message)
+{
+    const void *spec = ((const struct object_message *)(const void *)message)->spec;
+    struct faults faults;
+    faults_init(&faults);
+    if (kind->descriptor == &skein__certificate__descriptor && spec != NULL) {
+        check_keys(spec, &faults);
+    }
+    bool lacks = faults_any(&faults);
+    faults_deinit(&faults);
+    return lacks;
+}
+
 static void tell_certificate(const struct tls_cert_place *place, const char *text,
                              struct faults *faults)
 {
