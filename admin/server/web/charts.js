@@ -5,6 +5,7 @@ import { dragShade, resetZoom, visibleRange, zoomOnDrag } from "./zoom.js";
 
 /** @typedef {import("./figures.js").Figures & {time: string}} Point */
 /** @typedef {{time: string, kind: string, id: string, action: string, user: string, writeObjects?: number}} Change */
+/** @typedef {import("./problems.js").Problem} Incident */
 /** @typedef {{label: string, color: string, value: (point: Point) => number | null}} Series */
 
 const { Chart } = /** @type {any} */ (window);
@@ -34,11 +35,11 @@ const color = (name) => getComputedStyle(document.documentElement).getPropertyVa
 const clock = (time, withSeconds) => new Date(time)
   .toLocaleTimeString(undefined, { hour: "numeric", minute: "2-digit", second: withSeconds ? "2-digit" : undefined });
 
-// A dashed line for each change, with a triangle on the time axis.
+// A dashed line for each change, with a triangle on the time axis, and a bar at the top for each incident.
 const changeMarks = {
   id: "changes",
-  /** @type {(chart: any, args: unknown, options: {times: number[]}) => void} */
-  beforeDatasetsDraw({ ctx, chartArea: { top, bottom }, scales }, _, { times }) {
+  /** @type {(chart: any, args: unknown, options: {times: number[], spans: number[][]}) => void} */
+  beforeDatasetsDraw({ ctx, chartArea: { top, bottom }, scales }, _, { times, spans }) {
     ctx.save();
     ctx.strokeStyle = ctx.fillStyle = color("change");
     ctx.setLineDash([2, 4]);
@@ -46,6 +47,8 @@ const changeMarks = {
       ctx.stroke(new Path2D(`M${x} ${top}V${bottom}`));
       ctx.fill(new Path2D(`M${x} ${bottom}l4 7h-8z`));
     }
+    ctx.fillStyle = color("bad");
+    for (const [from, to] of spans.map((span) => span.map((time) => scales.x.getPixelForValue(time)))) ctx.fillRect(from, top, Math.max(2, to - from), 3);
     ctx.restore();
   },
 };
@@ -93,8 +96,8 @@ function latencyAxis({ datasets }) {
   };
 }
 
-/** @type {(min: number, max: number, changes: Change[], yAxis: object) => object} */
-function chartOptions(min, max, changes, yAxis) {
+/** @type {(min: number, max: number, changes: Change[], incidents: Incident[], yAxis: object) => object} */
+function chartOptions(min, max, changes, incidents, yAxis) {
   const grid = { color: color("line"), drawBorder: false };
   /** @this {any} @param {number} time */
   function label(time) {
@@ -114,7 +117,11 @@ function chartOptions(min, max, changes, yAxis) {
     },
     plugins: {
       legend: { display: false },
-      changes: { times: changes.map(({ time }) => Date.parse(time)).filter((time) => time >= min && time <= max) },
+      changes: {
+        times: changes.map(({ time }) => Date.parse(time)).filter((time) => time >= min && time <= max),
+        spans: incidents.map(({ since, until }) => [Math.max(min, Date.parse(since)), Math.min(max, until ? Date.parse(until) : max)])
+          .filter(([from, to]) => from <= to),
+      },
       tooltip: {
         callbacks: {
           title: (/** @type {any[]} */ [item]) => new Date(item.parsed.x).toLocaleTimeString(),
@@ -135,18 +142,18 @@ function dataset(points, series) {
   };
 }
 
-/** @type {(history: {points: Point[], stepSeconds: number}, changes: Change[]) => void} */
-export function plot({ points, stepSeconds }, changes) {
+/** @type {(history: {points: Point[], stepSeconds: number}, changes: Change[], incidents: Incident[]) => void} */
+export function plot({ points, stepSeconds }, changes, incidents) {
   const last = points[points.length - 1];
   const hour = { min: Date.parse(points[0].time), max: Date.parse(last.time) + stepSeconds * 1000 };
-  const { min, max } = visibleRange(hour, stepSeconds * 1000, () => plot({ points, stepSeconds }, changes));
+  const { min, max } = visibleRange(hour, stepSeconds * 1000, () => plot({ points, stepSeconds }, changes, incidents));
   // The counts of the current interval lag, which looks like an outage. Only a minute is too long to wait for.
   const counted = stepSeconds >= 60 && last.requests ? points : points.slice(0, -1);
   cacheFigure.hidden = points.every((point) => point.cacheHitPercent === undefined);
   for (const [name, series] of Object.entries(SERIES)) {
     if (name === "cache" && cacheFigure.hidden) continue;
     const data = { datasets: series.map((one) => dataset(counted, one)) };
-    const options = chartOptions(min, max, changes, name === "latency" ? latencyAxis(data) : {});
+    const options = chartOptions(min, max, changes, incidents, name === "latency" ? latencyAxis(data) : {});
     const chart = Chart.getChart(`chart-${name}`);
     if (chart) Object.assign(chart, { data, options }).update();
     else new Chart(at(`chart-${name}`), { type: "line", data, options, plugins: [changeMarks, dragShade] });

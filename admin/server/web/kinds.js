@@ -59,6 +59,7 @@ function targets({ metadata, spec }) {
 // Good in one word, else why not.
 const state = (good) => (object) => {
   const wrong = troubles(object);
+  if (!wrong.length && place().troubled && !place().open) wrong.push("the overview lists a problem of it, or of what it uses");
   return [object.status?.admitted === false ? mark("bad", "not admitted") : wrong.length ? null : mark("good", good),
     wrong.length ? h("div", { class: "bad" }, list(wrong)) : null];
 };

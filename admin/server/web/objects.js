@@ -27,7 +27,7 @@ const KINDS = kinds;
  * The title of a kind as it follows a number.
  * @type {(title: string, number?: number) => string}
  */
-export function inSentence(title, number = 0) {
+function inSentence(title, number = 0) {
   const plural = title.replace(/^(?!TCP|UDP)./, (first) => first.toLowerCase());
   return number === 1 ? plural.replace(/ies$/, "y").replace(/(?<=ss)es$|(?<!setting)s$/, "") : plural;
 }

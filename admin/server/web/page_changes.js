@@ -1,4 +1,4 @@
-// The page of the changes: recent writes, guards, conflicts and the audit log.
+// The page of the changes: recent writes and incidents, guards, conflicts and the audit log.
 import { call, query, user } from "./api.js";
 import { h, list, mark, table } from "./dom.js";
 import { restoreConflict } from "./editor.js";
@@ -6,6 +6,7 @@ import { count, note } from "./figures.js";
 import { guardedObjects, guardState, listGuards } from "./guards.js";
 import { kindNamed, mayWrite, objectLink, time } from "./kinds.js";
 import { link } from "./place.js";
+import { foundOn, lasted, severityMark, subjectLink } from "./problems.js";
 import { fill } from "./sections.js";
 
 const ROWS = 10;
@@ -14,12 +15,33 @@ const AUDITED_OBJECTS_SHOWN = 3;
 
 export const mayAudit = () => user.role === "admin" && !user.namespace;
 
-/** @param {{items: import("./charts.js").Change[]}} history */
-const writeTable = ({ items }) => (items.length
-  ? table(["Object", "Change", "When"], items.map(({ kind, id, action, user: by, time: when, writeObjects }) => [
-    [objectLink(kind, id, `${kind} ${id}`), writeObjects ? h("span", { class: "faint" }, ` and ${count(writeObjects - 1)} more`) : ""],
-    `${writeObjects ? "applied" : action}${by ? ` by ${by}` : ""}`, time(when)]))
-  : note("No changes are recorded."));
+/** @param {import("./charts.js").Change} change */
+const writeRow = ({ kind, id, action, user: by, time: when, writeObjects }) => ({ when, cells: [
+  [objectLink(kind, id, `${kind} ${id}`), writeObjects ? h("span", { class: "faint" }, ` and ${count(writeObjects - 1)} more`) : ""],
+  `${writeObjects ? "applied" : action}${by ? ` by ${by}` : ""}`] });
+
+/** @param {import("./problems.js").Problem} incident */
+const incidentRow = (incident) => ({ when: incident.since, cells: [subjectLink(incident), [
+  severityMark(incident), ` ${incident.message}`,
+  h("small", { class: "detail" }, `${incident.code}, ${incident.until ? "closed after" : "open for"} ${lasted(incident)}${foundOn(incident)}`)]] });
+
+/** @type {(namespace: string, limit: number) => Promise<object>} */
+async function loadTimeline(namespace, limit) {
+  const [{ items }, incidents] = await Promise.all([
+    call("GET", query("v1/history", { namespace, byWrite: true, limit })), call("GET", query("v1/incidents", { namespace, limit }))]);
+  return { items, incidents: incidents.items, truncated: incidents.truncated, isCut: items.length === limit };
+}
+
+/** @param {{items: import("./charts.js").Change[], incidents: import("./problems.js").Problem[], isCut: boolean}} timeline */
+function timelineTable({ items, incidents, isCut }) {
+  const events = [...incidents.map(incidentRow), ...items.map(writeRow)].sort((a, b) => Date.parse(b.when) - Date.parse(a.when));
+  if (!events.length) return note("No changes or incidents are recorded.");
+  /** @type {unknown[]} */
+  const rows = events.map(({ when, cells }) => [...cells, time(when)]);
+  const older = isCut ? events.findIndex(({ when }) => when < items[items.length - 1].time) : -1;
+  if (older >= 0) rows.splice(older, 0, note("Older changes are not shown."));
+  return table(["Object", "Event", "When"], rows);
+}
 
 /** @param {{items: import("./guards.js").Guard[]}} response */
 const guardTable = ({ items: guards }) => (guards.length
@@ -60,11 +82,11 @@ export function changesPage(now) {
   /** @type {(id: string, load: (limit: number) => Promise<any>, render: (response: any) => unknown) => Promise<void>} */
   function fillTable(id, load, render) {
     const limit = more === id ? ROWS_MORE : ROWS;
-    return fill(id, () => load(limit), (response) => [render(response), (more === id || response.items.length === limit)
+    return fill(id, () => load(limit), (response) => [render(response), (more === id || response.truncated || response.items.length === limit)
       && h("p", {}, h("a", { id: `more-${id}`, href: link({ ...now, more: more !== id && id }) }, more === id ? "Show fewer" : "Show more"))].flat());
   }
   return {
-    scans: fillTable("changes", (limit) => call("GET", query("v1/history", { namespace, byWrite: true, limit })), writeTable),
+    scans: fillTable("changes", (limit) => loadTimeline(namespace, limit), timelineTable),
     others: [
       fillTable("guard-list", async (limit) => ({ items: (await listGuards(namespace)).slice(0, limit) }), guardTable),
       fillTable("conflicts", (limit) => call("GET", query("v1/conflicts", { namespace, limit })), conflictTable),

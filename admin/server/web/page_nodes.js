@@ -3,8 +3,9 @@ import { call, user } from "./api.js";
 import { h, list, mark, table } from "./dom.js";
 import { drainButton } from "./drain.js";
 import { cacheSize, count, FIGURE_TITLES, figureCells, hitShare } from "./figures.js";
-import { date, idOf, objectLink } from "./kinds.js";
+import { idOf, objectLink } from "./kinds.js";
 import { fillList } from "./objects.js";
+import { severityMark } from "./problems.js";
 import { fill } from "./sections.js";
 import { loadTraffic } from "./traffic.js";
 
@@ -13,16 +14,6 @@ import { loadTraffic } from "./traffic.js";
  * Starts to fill a page. `scans` are the requests whose cost grows with the number of objects; they set the polling interval.
  * @typedef {(now: Record<string, string>, cluster: Cluster | null) => {scans?: Promise<unknown>, others?: unknown[]}} Page
  */
-
-/** @type {(member: any) => string[]} */
-export function memberTroubles(member) {
-  const off = member.clockOffsetMs / 1000;
-  return [
-    !member.drained && member.reason,
-    member.diskReason && `read-only since ${date(member.diskSince)}: ${member.diskReason}`,
-    member.clockFlagged && `its clock is ${Math.abs(off)} s ${off < 0 ? "behind" : "ahead"}`,
-  ].filter(Boolean);
-}
 
 /** @param {Cluster} cluster */
 export const readyCount = ({ members }) => members.filter(({ state, ready }) => state === "alive" && ready).length;
@@ -61,8 +52,9 @@ const cacheCell = (load = {}) => (load.cacheBytes === undefined ? "-"
 
 /** @param {Cluster} cluster */
 async function memberTable({ node, members, reason }) {
-  const [traffic, { items: vips }, { items: shards }] = await Promise.all([
-    loadTraffic({ limit: 1 }), call("GET", "v1/virtualaddresses?limit=1000"), call("GET", "v1/shards?limit=1000")]);
+  const [traffic, { items: vips }, { items: shards }, { items: problems }] = await Promise.all([
+    loadTraffic({ limit: 1 }), call("GET", "v1/virtualaddresses?limit=1000"), call("GET", "v1/shards?limit=1000"),
+    call("GET", "v1/problems?kind=Node")]);
   /** @type {Map<string, any>} */
   const loads = new Map(traffic.nodes.map((load) => [load.name, load]));
   /** @type {(items: any[], holds: (status: any) => unknown, text: (item: any) => string) => Node[]} */
@@ -73,7 +65,8 @@ async function memberTable({ node, members, reason }) {
   const columns = {
     Name: ({ name, address }) => [name, detail(address)],
     Zone: ({ zone = "-" }) => zone,
-    State: (member) => [memberState(member), list(memberTroubles(member))],
+    State: (member) => [memberState(member), list(problems.filter((/** @type {any} */ { subject }) => subject.name === member.name)
+      .map((/** @type {any} */ problem) => [severityMark(problem), ` ${problem.message}`]))],
     ...Object.fromEntries(FIGURE_TITLES.map((title, i) => [title, (/** @type {any} */ { name }) => figureCells(loads.get(name))[i]])),
     Connections: ({ name }) => `${{ connections: "-", ...loads.get(name) }.connections}`,
     Cache: ({ name }) => cacheCell(loads.get(name)),

@@ -7,10 +7,10 @@ const turns = new Map();
 const filled = new Set();
 
 /**
- * Only the latest load counts. Old data stays while the node does not respond.
- * @type {(id: string, load: () => any, render?: (loaded: any) => unknown) => Promise<void>}
+ * Only the latest load counts. Old data stays while the node does not respond, unless `mayBeStale` is false.
+ * @type {(id: string, load: () => any, render?: (loaded: any) => unknown, mayBeStale?: boolean) => Promise<void>}
  */
-export async function fill(id, load, render = (nodes) => nodes) {
+export async function fill(id, load, render = (nodes) => nodes, mayBeStale = true) {
   const turn = (turns.get(id) || 0) + 1;
   turns.set(id, turn);
   try {
@@ -20,7 +20,7 @@ export async function fill(id, load, render = (nodes) => nodes) {
     filled.add(id);
   } catch (error) {
     const { status, message } = /** @type {import("./api.js").ApiError} */ (error);
-    if (turn !== turns.get(id) || (status === 0 && filled.has(id))) return;
+    if (turn !== turns.get(id) || (status === 0 && mayBeStale && filled.has(id))) return;
     show(at(id), h("p", { class: "notice" }, `Could not load: ${message}.`));
   }
 }

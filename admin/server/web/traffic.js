@@ -28,22 +28,23 @@ export const loadTraffic = (filter) => call("GET", query("v1/traffic", filter))
 export const required = (traffic) => (traffic.error ? Promise.reject(traffic.error) : traffic);
 
 /** @param {Traffic} traffic */
-export const silentNodes = ({ nodes }) => nodes.filter(({ error }) => error);
+const silentNodes = ({ nodes }) => nodes.filter(({ error }) => error);
 
 /**
  * Updates the figures and charts, and returns the notes that go below them.
- * @type {(traffic: Traffic, history: any, changes: import("./charts.js").Change[]) => Node[]}
+ * @type {(traffic: Traffic, history: any, changes: import("./charts.js").Change[], incidents: any[]) => Node[]}
  */
-function showTraffic(traffic, history, changes) {
+function showTraffic(traffic, history, changes, incidents) {
   const { total } = traffic;
   show(at("now-rate"), number(total.requestsPerSecond));
   show(at("now-errors"), number(total.errorsPerSecond), " (", errorShare(total), ")");
   show(at("now-latency"), latency(total), total.firstByteMs && h("small", { class: "faint" }, " p99"));
   show(at("now-cache"), hitShare(total));
-  plot(history, changes);
+  plot(history, changes, incidents);
   const classes = Object.entries(total.responses || {}).filter(([, responses]) => responses)
     .map(([name, responses]) => `${name === "none" ? "incomplete" : name} ${number(100 * responses / total.requests)}%`);
   const notes = [h("p", { class: "faint" }, h("span", { class: "change" }, "\u25b2"), " Configuration change. ",
+    incidents.length ? [h("span", { class: "bad" }, "\u25ac"), " Incident. "] : null,
     "Charts cover the last hour; drag across one to zoom. Numbers cover the last 10 seconds",
     classes.length ? `: ${classes.join(", ")}.` : ".",
     total.latencyMs ? ` Complete responses took ${duration(total.latencyMs.p99)} at p99.` : null)];
@@ -57,10 +58,10 @@ function showTraffic(traffic, history, changes) {
   return notes;
 }
 
-/** @type {(traffic: ReturnType<typeof loadTraffic>, changes: Promise<any[]>, filter: object) => Promise<void>} */
-export const fillCharts = (traffic, changes, filter) => fill("traffic",
-  () => Promise.all([traffic.then(required), call("GET", query("v1/traffic/history", filter)), changes]),
-  ([now, history, marked]) => showTraffic(now, history, marked));
+/** @type {(traffic: ReturnType<typeof loadTraffic>, changes: Promise<any[]>, filter: object, incidents?: Promise<any>) => Promise<void>} */
+export const fillCharts = (traffic, changes, filter, incidents) => fill("traffic",
+  () => Promise.all([traffic.then(required), call("GET", query("v1/traffic/history", filter)), changes, incidents]),
+  ([now, history, marked, { items = [] } = {}]) => showTraffic(now, history, marked, items));
 
 export function clearTraffic() {
   clearCharts();
