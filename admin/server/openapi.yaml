@@ -278,6 +278,9 @@ parameters:
   code:
     description: Return only problems with this code.
     schema: {type: string}
+  minAge:
+    description: Return only problems that have lasted this long, such as 5m.
+    schema: {type: string}
   state:
     description: Return only incidents in this state.
     schema: {type: string, enum: [Open, Closed]}
@@ -1025,7 +1028,7 @@ schemas:
       quota: {type: object, additionalProperties: {type: string}, description: "For one namespace, its status.quota."}
       truncated: {type: boolean, description: Whether a limit left something out.}
   ProblemList:
-    description: What is wrong now. The most severe problems come first, and then the oldest.
+    description: What is wrong now. The most severe problems come first, and the notices from statuses last.
     type: object
     required: [items, counts, total, truncated]
     properties:

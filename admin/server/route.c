@@ -54,7 +54,7 @@ const struct route routes[] = {
      "Get the last hour of traffic of all nodes", ACCESS_VIEWER, true},
     {"GET", "/v1/totals", handle_totals, "namespace pretty",
      "Count the objects of each kind, and list the namespaces in use", ACCESS_VIEWER, true},
-    {"GET", "/v1/problems", handle_problems, "namespace severity code limit pretty",
+    {"GET", "/v1/problems", handle_problems, "namespace kind severity code minAge limit pretty",
      "List what is wrong now, the most severe first", ACCESS_VIEWER, true},
     {"GET", "/v1/incidents", handle_incidents, "namespace state limit pretty",
      "List the problems that have lasted, the latest first", ACCESS_VIEWER, true},

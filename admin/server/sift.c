@@ -3,6 +3,7 @@
  */
 #include "admin/server/sift.h"
 
+#include "admin/server/trouble.h"
 #include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "proto/selector.h"
@@ -36,13 +37,22 @@ static const void *find_value(const ProtobufCMessage *message, const char *name,
 
 /* ---- text ---- */
 
+const char *const *sift_texts(const ProtobufCMessage *message, const char *name, size_t *ret_count)
+{
+    const ProtobufCFieldDescriptor *field;
+    const char *const *values = find_value(message, name, &field, ret_count);
+    if (values == NULL || field->type != PROTOBUF_C_TYPE_STRING) {
+        *ret_count = 0;
+    }
+    return values;
+}
+
 static bool field_has(const ProtobufCMessage *message, const char *name, sift_text_fn visit,
                       void *arg)
 {
-    const ProtobufCFieldDescriptor *field;
     size_t count = 0;
-    const char *const *values = find_value(message, name, &field, &count);
-    for (size_t i = 0; values != NULL && field->type == PROTOBUF_C_TYPE_STRING && i < count; i++) {
+    const char *const *values = sift_texts(message, name, &count);
+    for (size_t i = 0; i < count; i++) {
         if (visit(arg, values[i])) {
             return true;
         }
@@ -136,9 +146,9 @@ bool sift_any_backend(const struct object *object, sift_backend_fn visit, void *
                : refers_to(object->message->spec, namespace_, visit, arg);
 }
 
-/* ---- trouble ---- */
+/* ---- numbers ---- */
 
-static uint32_t number_of(const ProtobufCMessage *message, const char *name, uint32_t absent)
+uint32_t sift_number(const ProtobufCMessage *message, const char *name, uint32_t absent)
 {
     const ProtobufCFieldDescriptor *field;
     size_t count;
@@ -148,23 +158,6 @@ static uint32_t number_of(const ProtobufCMessage *message, const char *name, uin
     }
     return field->type == PROTOBUF_C_TYPE_BOOL ? (uint32_t)(*(const protobuf_c_boolean *)value != 0)
                                                : *(const uint32_t *)value;
-}
-
-static bool is_troubled(const ProtobufCMessage *status)
-{
-    static const char *const texts[] = {"warnings", "missing_backends", "problem", "problems"};
-    const ProtobufCFieldDescriptor *field;
-    size_t count;
-    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
-        if (find_value(status, texts[i], &field, &count) != NULL) {
-            return true;
-        }
-    }
-    bool is_unusable = number_of(status, "routes", 0) > 0 && number_of(status, "ready", 1) == 0;
-    return is_unusable || number_of(status, "admitted", 1) == 0 ||
-           number_of(status, "down", 0) > 0 || number_of(status, "expired", 0) != 0 ||
-           number_of(status, "backend_missing", 0) != 0 ||
-           number_of(status, "health", 0) == SKEIN__ENDPOINT_STATUS__HEALTH__Down;
 }
 
 /* ---- the whole ---- */
@@ -205,6 +198,7 @@ bool sift_matches(const struct sift *sift, const struct object *object)
             sift_any_text(object, contains, sift->search)) &&
            (sift->backends == NULL ||
             sift_any_backend(object, lists_backend, unconst(sift->backends))) &&
-           (!sift->unadmitted || number_of(object->message->status, "admitted", 1) == 0) &&
-           (!sift->troubled || is_troubled(object->message->status));
+           (!sift->unadmitted || sift_number(object->message->status, "admitted", 1) == 0) &&
+           (!sift->troubled || trouble_code(object) != PROBLEM_NONE ||
+            trouble_is_listed(sift->view, object->kind, object->id));
 }

@@ -2,7 +2,7 @@
  * Which objects of a list are wanted: by their labels, by a text, by whether something is wrong.
  *
  * Fields are found by their names in the descriptors, so that a new kind needs no line here.
- * Pure. Thread: any.
+ * Thread: any, but with a view the control thread.
  */
 #ifndef SKEIN_ADMIN_SERVER_SIFT_H
 #define SKEIN_ADMIN_SERVER_SIFT_H
@@ -11,6 +11,7 @@
 #include "proto/object.h"
 
 struct selector;
+struct view;
 
 /* All zero: every object. */
 struct sift {
@@ -18,6 +19,7 @@ struct sift {
     char *search;         /* in lowercase */
     const char *backends; /* borrowed from the query; ids separated by commas */
     bool troubled, unadmitted;
+    const struct view *view; /* for the cluster's problems; NULL: only the status counts */
 };
 
 /* From ?selector= the parameters of a list. RC_INVALID. Free with sift_deinit. */
@@ -33,5 +35,9 @@ typedef bool (*sift_text_fn)(void *arg, const char *text);
 typedef bool (*sift_backend_fn)(void *arg, const char *namespace_, const char *name);
 bool sift_any_text(const struct object *object, sift_text_fn visit, void *arg);
 bool sift_any_backend(const struct object *object, sift_backend_fn visit, void *arg);
+
+/* These read a field by its name. The message may be NULL, or lack the field. */
+const char *const *sift_texts(const ProtobufCMessage *message, const char *name, size_t *ret_count);
+uint32_t sift_number(const ProtobufCMessage *message, const char *name, uint32_t absent);
 
 #endif

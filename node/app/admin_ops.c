@@ -194,7 +194,8 @@ static void op_namespaces(void *ctx, bool (*visit)(void *arg, const char *name),
 
 static struct status_sources sources_of(struct node *node)
 {
-    return (struct status_sources){node->control.routing, &node->shared_pools, reports_slot};
+    return (struct status_sources){node->control.routing, &node->shared_pools, reports_slot,
+                                   problems_explain_object, &node->control};
 }
 
 static uint64_t op_status_time(void *ctx, bool begins_scan)

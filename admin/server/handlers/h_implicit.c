@@ -107,7 +107,12 @@ void implicit_each(const struct view *view, const struct kind *kind, json_t *all
     void *start = json_object_iter_at(all, from);
     for (void *at = start != NULL ? start : json_object_iter(all); at != NULL;
          at = json_object_iter_next(all, at)) {
-        struct object_message empty = {0};
+        const json_t *fields = json_object_iter_value(at);
+        Skein__NodeStatus status = SKEIN__NODE_STATUS__INIT;
+        status.state = unconst(text_at_or(fields, "state", NULL));
+        status.has_ready = true;
+        status.ready = json_is_true(json_object_get(fields, "ready"));
+        struct object_message empty = {.status = status.state != NULL ? &status.base : NULL};
         struct object implicit = {.kind = kind, .message = &empty, .id = json_object_iter_key(at)};
         if (strcmp(implicit.id, from) < 0) {
             continue;
@@ -132,12 +137,4 @@ json_t *implicit_show(const struct view *view, const json_t *all, const struct o
                                              view->ops->quota(view->ctx, object->id));
     }
     return shown;
-}
-
-bool implicit_is_troubled(const json_t *all, const struct object *object)
-{
-    const json_t *status = json_object_get(all, object->id);
-    const char *state = json_string_value(json_object_get(status, "state"));
-    return state != NULL &&
-           (strcmp(state, "alive") != 0 || !json_is_true(json_object_get(status, "ready")));
 }

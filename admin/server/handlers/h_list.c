@@ -76,12 +76,10 @@ static void put_object(struct listing *listing, const struct object *object)
 
 static bool is_wanted(struct listing *listing, const struct object *object)
 {
-    struct sift sift = listing->sift;
-    sift.troubled = sift.troubled && !implicit_is_troubled(listing->implicit, object);
     return strncmp(object->id, listing->prefix, strlen(listing->prefix)) == 0 &&
            (!listing->export ||
             export_includes(&listing->call->admin->view, &listing->filter, object)) &&
-           sift_matches(&sift, object);
+           sift_matches(&listing->sift, object);
 }
 
 /* A status takes long if its Backend has many endpoints, so a count alone is no bound. */
@@ -104,7 +102,7 @@ static bool visit(void *arg, const struct object *object)
     }
     bool wanted = is_wanted(listing, object);
     if (wanted && listing->order != NULL) {
-        struct summary *summary = summary_new(object, NULL, 0);
+        struct summary *summary = summary_new(listing->sift.view, object, NULL, 0);
         list_order_add(listing->order, summary);
         mem_free(summary);
     } else if (wanted) {
@@ -336,6 +334,7 @@ void handle_list(struct call *call)
     if (token != NULL) {
         (void)snprintf(listing->after, sizeof(listing->after), "%s", token);
     }
+    listing->sift.view = &call->admin->view;
     narrow(listing);
     listing->implicit = implicit ? implicit_collect(&call->admin->view, listing->kind) : NULL;
     call_answer_stream(call, "application/json", produce, listing, listing_free);

@@ -20,15 +20,13 @@
  * status, in the order of the names. Returns NULL for a kind without implicit objects. */
 json_t *implicit_collect(const struct view *view, const struct kind *kind);
 
-/* As view_each, for the names in `all`. An implicit object has no metadata, spec or status. */
+/* As view_each, for the names in `all`. An implicit object has no metadata or spec, and only a
+ * member has a status, with its state and readiness. */
 void implicit_each(const struct view *view, const struct kind *kind, json_t *all, const char *from,
                    bool (*visit)(void *arg, const struct object *object), void *arg);
 
 /* As show_object, for an object of implicit_each. */
 json_t *implicit_show(const struct view *view, const json_t *all, const struct object *object);
-
-/* Whether the object is a member that is not alive or not ready. */
-bool implicit_is_troubled(const json_t *all, const struct object *object);
 
 /*
  * Selects one page of a sorted list. It sees each matching object once, and keeps only the sort

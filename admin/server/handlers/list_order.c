@@ -75,7 +75,7 @@ static char *put_key(char *out, enum sort_key key, const struct summary *summary
     case BY_MODIFIED:
         return put_number(out, summary->modified_hlc);
     case BY_TROUBLED:
-        return put_number(out, summary->is_troubled);
+        return put_number(out, summary_is_troubled(summary));
     case BY_NAME:
     case SORT_KEYS:
         break;

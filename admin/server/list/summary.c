@@ -11,6 +11,8 @@
 
 enum { KEY_PART_MAX = 253, TEXTS_BYTES_MAX = 16 * OBJECT_PACKED_MAX };
 
+_Static_assert(PROBLEM_CODES <= UINT8_MAX, "a summary has one byte for its code");
+
 /* The address of a field's first value, or NULL. Unset numbers read as 0. */
 static const void *field_of(const ProtobufCMessage *message, const char *name, ProtobufCType type)
 {
@@ -74,6 +76,11 @@ static bool put_backend(void *out, const char *namespace_, const char *name)
     return false;
 }
 
+static void put_line(void *out, const char *text)
+{
+    (void)buf_printf(out, "%s\n", text);
+}
+
 static void put_text(const struct object *object, enum summary_text text, struct buf *out)
 {
     const struct object_message *message = object->message;
@@ -91,12 +98,15 @@ static void put_text(const struct object *object, enum summary_text text, struct
             (void)put_search_text(out, object->id);
         }
         (void)sift_any_text(object, put_search_text, out);
+    } else if (text == SUMMARY_MISSING) {
+        trouble_each_missing(object, put_line, out);
     } else {
         (void)sift_any_backend(object, put_backend, out);
     }
 }
 
-struct summary *summary_new(const struct object *object, const uint16_t *inputs, size_t count)
+struct summary *summary_new(const struct view *view, const struct object *object,
+                            const uint16_t *inputs, size_t count)
 {
     const struct object_message *message = object->message;
     const Skein__Time *expiry = message_of(message->status, "not_after");
@@ -107,7 +117,8 @@ struct summary *summary_new(const struct object *object, const uint16_t *inputs,
         .routes = number_of(message->status, "routes"),
         .port = (uint16_t)number_of(message->spec, "port"),
         .input_count = (uint16_t)count,
-        .is_troubled = sift_matches(&(struct sift){.troubled = true}, object),
+        .code = (uint8_t)trouble_code(object),
+        .has_listed_problem = trouble_is_listed(view, object->kind, object->id),
         .is_unadmitted = sift_matches(&(struct sift){.unadmitted = true}, object),
     };
     size_t start = sizeof(head) + count * sizeof(*inputs);
@@ -163,7 +174,7 @@ static bool has_backend(const struct summary *summary, const char *ids)
 
 bool summary_matches(const struct summary *summary, const struct sift *sift)
 {
-    return (!sift->troubled || summary->is_troubled) &&
+    return (!sift->troubled || summary_is_troubled(summary)) &&
            (!sift->unadmitted || summary->is_unadmitted) &&
            (sift->search == NULL || has_text(summary, sift->search)) &&
            (sift->backends == NULL || has_backend(summary, sift->backends));

@@ -74,7 +74,7 @@ static size_t table_number(const struct kind *kind)
 
 static enum summary_class class_of(const struct summary *summary)
 {
-    if (summary->is_troubled) {
+    if (summary_is_troubled(summary)) {
         return CLASS_TROUBLED;
     }
     return summary->is_volatile ? CLASS_VOLATILE : CLASS_STABLE;
@@ -184,7 +184,7 @@ static struct summary *compute(struct summary_slice *slice, const struct object 
     const struct view *view = slice->cache->view;
     struct admin_status_inputs inputs;
     view->ops->status_inputs(view->ctx, object, &inputs);
-    struct summary *summary = summary_new(object, inputs.slots, inputs.count);
+    struct summary *summary = summary_new(view, object, inputs.slots, inputs.count);
     summary->time = slice->time;
     summary->is_volatile = inputs.is_volatile;
     slice->cache->computed++;
@@ -243,7 +243,7 @@ static void prefetch(const struct summary_chunk *chunk, size_t item)
     }
 }
 
-bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan, uint64_t end_ns)
+static bool scan_table(struct summary_cache *cache, struct summary_scan *scan, uint64_t end_ns)
 {
     struct summary_table *table = &cache->tables[table_number(scan->kind)];
     cache->last_time = cache->view->ops->status_time(cache->view->ctx, scan->number == 0);
@@ -282,6 +282,44 @@ bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan, 
         }
     }
     return true;
+}
+
+struct direct_slice {
+    const struct view *view;
+    struct summary_scan *scan;
+    uint64_t end_ns;
+};
+
+static bool visit_directly(void *arg, const struct object *object)
+{
+    const struct direct_slice *slice = arg;
+    struct summary_scan *scan = slice->scan;
+    if (strncmp(object->id, scan->prefix, strlen(scan->prefix)) != 0) {
+        return false;
+    }
+    if (strcmp(object->id, scan->after) == 0) {
+        return true;
+    }
+    struct summary *summary = summary_new(slice->view, object, NULL, 0);
+    scan->visit(scan->arg, summary);
+    mem_free(summary);
+    scan->is_done = time_mono_ns() < slice->end_ns;
+    if (!scan->is_done) {
+        (void)snprintf(scan->after, sizeof(scan->after), "%s", object->id);
+    }
+    return scan->is_done;
+}
+
+bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan, uint64_t end_ns)
+{
+    if (scan->is_direct) {
+        scan->is_done = true; /* unless the time ends first */
+        view_each(cache->view, scan->kind, scan->after[0] != '\0' ? scan->after : scan->prefix,
+                  visit_directly, &(struct direct_slice){cache->view, scan, end_ns});
+    } else {
+        scan->is_done = scan_table(cache, scan, end_ns);
+    }
+    return scan->is_done;
 }
 
 bool summary_cache_serves(const struct summary_cache *cache, const struct kind *kind,

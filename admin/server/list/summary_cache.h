@@ -17,6 +17,8 @@ struct summary_scan {
     const char *prefix;            /* of the ids */
     char after[OBJECT_ID_MAX + 1]; /* the last id that was visited; "" at first */
     uint64_t number;               /* 0 at first */
+    bool is_direct;                /* every summary is computed, and none is kept */
+    bool is_done;
     void (*visit)(void *arg, const struct summary *summary);
     void *arg;
 };
@@ -30,7 +32,7 @@ bool summary_cache_serves(const struct summary_cache *cache, const struct kind *
                           const char *namespace_);
 
 /* Visits one slice in the order of ids, and computes at most one summary after the monotonic time
- * end_ns. Returns true after the last slice. */
+ * end_ns. Returns scan->is_done. */
 bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan, uint64_t end_ns);
 
 void summary_cache_change(struct summary_cache *cache, const struct object *object, bool deleted);

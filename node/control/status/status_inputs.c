@@ -1,12 +1,13 @@
 /*
  * A route depends on its hosts, its namespace, its failure reports and its Backends. Every change
  * of a route or an endpoint marks the Backend, so the routes of a Backend that many of them share
- * depend only on its condition: what their statuses say about it.
+ * depend only on its condition: what their statuses say about it, and whether it has a problem.
  */
 #include "node/control/status/status_inputs.h"
 
 #include "node/base/mem.h"
 #include "node/control/cluster/change_marks.h"
+#include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_probe_tls.h"
 #include "node/control/status/status.h"
@@ -54,11 +55,24 @@ static void add_failures(const struct status_sources *sources, const struct obje
     }
 }
 
+static void add_endpoint_problems(const struct pool *pool, struct admin_status_inputs *inputs)
+{
+    if (pool->endpoint_count > REPORTED_ENDPOINTS_MAX) {
+        add(inputs, change_slot(CHANGE_PROBLEMS));
+        return;
+    }
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
+        char subject[OBJECT_ID_MAX + 1];
+        add(inputs, change_slot(status_endpoint_subject(node->id, subject)));
+    }
+}
+
 /* A non-owner learns the health of endpoints from reports. */
 static void add_pool(const struct status_sources *sources, const struct pool *pool,
                      struct admin_status_inputs *inputs)
 {
     add(inputs, change_slot(pool->name));
+    add_endpoint_problems(pool, inputs);
     inputs->is_volatile |= pool->name_count > 0;
     if (pool_is_active(sources->routing, pool)) {
         return;
@@ -72,25 +86,19 @@ static void add_pool(const struct status_sources *sources, const struct pool *po
     }
 }
 
-static void add_endpoint_problems(const struct pool *pool, struct admin_status_inputs *inputs)
+static unsigned condition_of(const struct status_sources *sources, const struct pool *pool)
 {
-    if (pool->endpoint_count > REPORTED_ENDPOINTS_MAX) {
-        add(inputs, change_slot(CHANGE_PROBLEMS));
-        return;
-    }
-    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
-        char subject[OBJECT_ID_MAX + 1];
-        add(inputs, change_slot(status_endpoint_subject(node->id, subject)));
-    }
-}
-
-static unsigned condition_of(const struct routing *routing, const struct pool *pool)
-{
+    const struct routing *routing = sources->routing;
     struct routing_pool_view view = {0};
     (void)routing_pool_view(routing, pool->name, &view);
     char *warning = pool->exists ? probe_tls_warning(routing, pool_object(pool)) : NULL;
-    const bool facts[] = {view.exists, view.ready == 0, view.down == view.offering, warning != NULL,
-                          pool->extra->egress != NULL};
+    const bool facts[] = {
+        view.exists,
+        view.ready == 0,
+        view.down == view.offering,
+        warning != NULL,
+        pool->extra->egress != NULL,
+        sources->has_problem(sources->ctx, kind_by_name("Backend"), pool_backend_id(pool))};
     mem_free(warning);
     unsigned condition = 0;
     for (size_t i = 0; i < ARRAY_LEN(facts); i++) {
@@ -108,7 +116,7 @@ static uint32_t shared_slot(const struct status_sources *sources, const struct p
         shared = mem_new(sizeof(*shared) + len + 1);
         memcpy(shared->name, pool->name, len + 1);
         shared->slot = ~change_slot(pool->name);
-        shared->condition = condition_of(sources->routing, pool);
+        shared->condition = condition_of(sources, pool);
         HASH_ADD_KEYPTR(hh, *sources->shared_pools, shared->name, (unsigned)len, shared);
     }
     return shared->slot;
@@ -164,7 +172,6 @@ void status_inputs(const struct status_sources *sources, const struct object *ob
     }
     if (pool != NULL) {
         add_pool(sources, pool, ret_inputs);
-        add_endpoint_problems(pool, ret_inputs);
     }
 }
 
@@ -180,7 +187,7 @@ static bool update_shared(const struct status_sources *sources, struct shared_po
     struct admin_status_inputs inputs = {0};
     add_pool(sources, pool, &inputs);
     if (change_marked_since(inputs.slots, inputs.count, shared->time)) {
-        unsigned condition = condition_of(sources->routing, pool);
+        unsigned condition = condition_of(sources, pool);
         if (condition != shared->condition || pool->extra->egress != NULL) {
             change_mark_slot(shared->slot);
         }

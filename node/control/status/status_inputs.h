@@ -15,6 +15,8 @@ struct status_sources {
     const struct routing *routing; /* flushed */
     struct shared_pool **shared_pools;
     uint32_t (*report_slot)(const char *subject);
+    bool (*has_problem)(void *ctx, const struct kind *kind, const char *id); /* as in admin_ops */
+    void *ctx;
 };
 
 void status_inputs(const struct status_sources *sources, const struct object *object,
