@@ -39,6 +39,14 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_ZONE       OPTION_BIT(75)
 #define OPTION_FOR        OPTION_BIT(76)
 
+#define OPTION_SEVERITY   OPTION_BIT(71)
+#define OPTION_CODE       OPTION_BIT(72)
+#define OPTION_CODES      OPTION_BIT(73)
+#define OPTION_QUIET      OPTION_BIT(74)
+#define OPTION_NAGIOS     OPTION_BIT(77)
+#define OPTION_OPEN       OPTION_BIT(78)
+#define OPTION_NO_CHANGES OPTION_BIT(79)
+
 #define OPTION_ENDPOINT_TLS OPTION_BIT(89)
 
 #define OPTION_SITE       OPTION_BIT(87)
@@ -158,6 +166,8 @@ struct args {
     const char *zone;
     const char *reason;
     const char *duration;
+    const char *severity;
+    const char *code;
     const char *source;
     const char *timeout;
     enum output_form output;

@@ -55,7 +55,12 @@ const struct command commands[] = {
      OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_SELECTOR | OPTION_TROUBLED,
      0, ARGS_WORDS_MAX, cmd_get,
      "`get all`, and `get --troubled` without a kind, list Routes, TcpRoutes, UdpRoutes and "
-     "Backends."},
+     "Backends. As a table, the latter adds all other kinds: cluster-wide ones unless `-n` or the "
+     "token names a namespace."},
+    {"problems", HELP_CORE, "", "Show what is wrong now, and what to do about it.",
+     OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_LIMIT | OPTION_SEVERITY |
+         OPTION_CODE | OPTION_FOR | OPTION_QUIET | OPTION_NAGIOS | OPTION_CODES,
+     0, 0, cmd_problems, "The exit status is 4 if there is a warning or a critical problem."},
     {"describe", HELP_CORE, "KIND NAME...", "Show objects with their status and related objects.",
      OPTION_NAMESPACE, 2, ARGS_WORDS_MAX, cmd_describe, NULL},
     {"apply", HELP_CORE, "-f FILE", "Create or update the objects of a manifest.",
@@ -94,6 +99,12 @@ const struct command commands[] = {
     {"history", HELP_CHANGES, "[KIND [NAME]]", "Show who changed an object, when and how.",
      OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_LIMIT | OPTION_CLEAR, 0, 2,
      cmd_history, "Without a name, lists the recent changes on all nodes."},
+    {"incidents", HELP_CHANGES, "", "Show incidents and changes on one timeline, the latest first.",
+     OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_LIMIT | OPTION_OPEN |
+         OPTION_NO_CHANGES,
+     0, 0, cmd_incidents,
+     "An incident is a warning or a critical problem that has lasted. JSON and YAML have the "
+     "incidents in `items`, and the changes in `changes`."},
     {"rollback", HELP_CHANGES, "KIND NAME",
      "Restore an earlier revision of a changed or deleted object.",
      OPTION_NAMESPACE | OPTION_TO | OPTIONS_WRITE | OPTIONS_GUARD, 2, 2, cmd_rollback,
@@ -134,6 +145,10 @@ const struct command commands[] = {
     {"cluster", HELP_CLUSTER, "[forget MEMBER...]",
      "Show the members with their state and replication lag.", OPTION_OUTPUT, 0, 0, cmd_cluster,
      NULL},
+    {"alerts", HELP_CLUSTER, "test [WEBHOOK]", "Send a test message to the receivers of alerts.",
+     OPTION_OUTPUT, 1, 2, cmd_alerts,
+     "Without a name, it tests every webhook of `Settings.alerts` and the heartbeat. The exit "
+     "status is 1 if a receiver fails."},
     {"forget", HELP_CLUSTER, "MEMBER...", "Remove dead or departed members, by name or ID.",
      OPTION_OUTPUT, 1, ARGS_WORDS_MAX, cmd_forget, NULL},
     {"watch", HELP_CHANGES, "[KIND]", "Print changes as they happen, until interrupted.",
@@ -382,7 +397,7 @@ static int dispatch(struct cli *cli)
     return command != NULL ? run_command(cli, command) : CLI_USAGE;
 }
 
-int cli_run(int argc, char **argv, FILE *out, FILE *err)
+static int run_line(int argc, char **argv, FILE *out, FILE *err)
 {
     struct cli *cli = mem_new(sizeof(*cli)); /* the words alone are too much for a stack */
     struct err_info info = {0};
@@ -403,6 +418,18 @@ int cli_run(int argc, char **argv, FILE *out, FILE *err)
     mem_free(cli->context_error);
     mem_free(cli);
     return code;
+}
+
+int cli_run(int argc, char **argv, FILE *out, FILE *err)
+{
+    /* A command line that cannot be parsed must also give the status of a plugin. */
+    for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++) {
+        if (strcmp(argv[i], "--nagios") == 0 ||
+            strncmp(argv[i], "--nagios=", strlen("--nagios=")) == 0) {
+            return cli_run_nagios(argc, argv, out, err, run_line);
+        }
+    }
+    return run_line(argc, argv, out, err);
 }
 
 /* ---- what commands share ---- */

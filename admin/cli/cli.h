@@ -3,7 +3,7 @@
  *
  * Exit codes: 0 done; 1 refused by the server, or an error on this side that is not one of these;
  * 2 wrong use; 3 no connection. `diff` has those of diff(1): 0 no difference, 1 differences,
- * 2 trouble; 3 no connection.
+ * 2 trouble; 3 no connection. `problems` adds 4: there are problems.
  * Thread: one.
  */
 #ifndef SKEIN_ADMIN_CLI_CLI_H
@@ -16,7 +16,14 @@
 #include <jansson.h>
 #include <stdio.h>
 
-enum cli_exit { CLI_OK = 0, CLI_REFUSED = 1, CLI_USAGE = 2, CLI_NO_CONNECTION = 3 };
+enum cli_exit {
+    CLI_OK = 0,
+    CLI_REFUSED = 1,
+    CLI_USAGE = 2,
+    CLI_NO_CONNECTION = 3,
+    CLI_PROBLEMS = 4,
+    CLI_NAGIOS_CRITICAL = 5, /* only for cli_run_nagios, which translates it */
+};
 
 enum { CLI_TEXT_BYTES_MAX = 256 << 20, CLI_CELL_BYTES_MAX = 4096, TOP_SERVERS_MAX = 64 };
 
@@ -238,6 +245,12 @@ int cmd_rollback(struct cli *cli);
 int cmd_guard(struct cli *cli); /* cmd_guard.c */
 /* Follows the guard that the response to a write names. Returns an exit code. */
 int cli_follow_guard(struct cli *cli, const json_t *answer);
+int cmd_problems(struct cli *cli); /* cmd_problems.c */
+/* Calls `run`, and turns its result, also any error, into that of a monitoring plugin. */
+int cli_run_nagios(int argc, char **argv, FILE *out, FILE *err,
+                   int (*run)(int argc, char **argv, FILE *out, FILE *err));
+int cmd_incidents(struct cli *cli); /* cmd_incidents.c */
+int cmd_alerts(struct cli *cli);
 int cmd_token(struct cli *cli); /* cmd_token.c */
 int cmd_admin_cert(struct cli *cli);
 int cmd_audit(struct cli *cli);

@@ -30,6 +30,14 @@ static const struct special_option {
      "Replace an existing Certificate, for example with its renewal."},
     {"get", OPTION_OUTPUT, "-o, --output FORM",
      "Output format: `table`, `wide` (more about routes), `json`, `yaml` or `name`."},
+    {"problems", OPTION_NAMESPACE, "-n, --namespace NAMESPACE",
+     "Show only this namespace. Default: all that the token may see, and the nodes."},
+    {"problems", OPTION_FOR, "--for DURATION",
+     "Ignore the problems that have not lasted this long, such as `5m`."},
+    {"incidents", OPTION_NAMESPACE, "-n, --namespace NAMESPACE",
+     "Show only this namespace. Default: all that the token may see, and the nodes."},
+    {"incidents", OPTION_LIMIT, "--limit COUNT",
+     "Show at most this many incidents, and as many changes. Default: 20."},
     {"endpoint", OPTION_WAIT, "--wait",
      "Wait until all nodes have the change and, for `drain`, until none has a request or "
      "connection in progress to the endpoints."},
@@ -165,6 +173,8 @@ static void put_environment(struct reference *doc)
                    "`diff`: there are differences.");
     reference_item(doc, "2", "Incorrect usage. For `diff`: also a refused manifest.");
     reference_item(doc, "3", "The node could not be reached.");
+    reference_item(doc, "4",
+                   "For `problems`: there are problems. `--nagios` has its own statuses.");
 }
 
 static void put_command(struct reference *doc, const struct command *command)

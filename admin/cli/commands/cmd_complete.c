@@ -11,6 +11,7 @@
 #include "admin/cli/context.h"
 #include "admin/cli/table.h"
 #include "node/base/mem.h"
+#include "proto/problem_code.h"
 
 #include <string.h>
 
@@ -151,6 +152,7 @@ static void offer_place(const struct completion *completion, const char *place)
     static const char *const fixed[][6] = {
         {"FORM", "table", "wide", "json", "yaml"},
         {"ROLE", "viewer", "editor", "admin"},
+        {"SEVERITY", "notice", "warning", "critical"},
         {"NODES", "1", "2", "majority", "all"},
     };
     for (size_t i = 0; i < ARRAY_LEN(fixed); i++) {
@@ -167,6 +169,10 @@ static void offer_place(const struct completion *completion, const char *place)
         offer_kinds(completion);
     } else if (strcmp(place, "CONTEXT") == 0) {
         offer_contexts(completion);
+    } else if (strcmp(place, "PROBLEM") == 0) {
+        for (enum problem_code code = PROBLEM_NONE + 1; code < PROBLEM_CODES; code++) {
+            offer(completion, problem_definition(code)->name);
+        }
     } else if (strcmp(place, "BACKEND") == 0) {
         offer_objects(completion, kind_by_name("Backend"));
     } else if (strcmp(place, "NODE") == 0 || strcmp(place, "MEMBER") == 0) {

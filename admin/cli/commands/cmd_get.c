@@ -281,12 +281,18 @@ static json_t *list_problems(const json_t *status)
         (void)json_array_append_new(
             texts, json_string(endpoints == 0 ? "no endpoints" : "no usable endpoint"));
     }
+    if (json_is_false(value_at(status, "ready")) ||
+        strcmp(text_at_or(status, "state", "alive"), "alive") != 0) {
+        (void)json_array_append_new(texts, json_string(text_at_is(status, "state", "alive")
+                                                           ? "not ready"
+                                                           : text_at(status, "state")));
+    }
     (void)json_array_extend(texts, value_at(status, "warnings"));
     return texts;
 }
 
 /* Only `-o wide` shows more than the start of the first problem. */
-static void add_problems(struct table *table, const json_t *object, bool wide)
+static void add_problems(struct table *table, const json_t *object, bool wide, bool is_troubled)
 {
     enum { SHORT_BYTES_MAX = 100 };
     json_t *texts = list_problems(json_object_get(object, "status"));
@@ -305,7 +311,7 @@ static void add_problems(struct table *table, const json_t *object, bool wide)
     if (!wide && count > 1) {
         (void)buf_printf(&cell, " (+%zu more)", count - 1);
     }
-    table_add(table, cell.data);
+    table_add(table, count == 0 && is_troubled ? "see skeinctl problems" : cell.data);
     buf_deinit(&cell);
     json_decref(texts);
 }
@@ -414,7 +420,7 @@ static void print_table(struct cli *cli, const struct kind *kind, const json_t *
         }
         json_decref(served);
         if (with_problems) {
-            add_problems(&table, object, cli->args.wide);
+            add_problems(&table, object, cli->args.wide, wants_troubled(cli));
         }
     }
     cli_print_table(cli, &table);
@@ -489,6 +495,39 @@ static int get_kind(struct cli *cli, const struct kind *kind, bool more, json_t 
     return code;
 }
 
+/* Scripts read the other forms of output, and expect only routes and Backends there. */
+static bool lists_other_kinds(const struct cli *cli)
+{
+    return cli->args.word_count < 2 && cli_is_text(cli);
+}
+
+/* Prints the troubled objects of the further kinds that the node has and the token may read. */
+static int get_other_kinds(struct cli *cli)
+{
+    json_t *index = NULL;
+    int code = cli_get(cli, "/v1", &index);
+    bool is_scoped = cli->args.namespace_ != NULL || text_at(index, "user.namespace")[0] != '\0';
+    const json_t *rows = json_object_get(index, "kinds");
+    for (size_t i = 0; i < json_array_size(rows) && code == CLI_OK; i++) {
+        const struct kind *kind = kind_by_name(text_at(json_array_get(rows, i), "kind"));
+        if (kind == NULL || (is_scoped && !kind->namespaced) || kind_is_port_route(kind) ||
+            kind->descriptor == &skein__route__descriptor ||
+            kind->descriptor == &skein__backend__descriptor) {
+            continue;
+        }
+        json_t *items = json_array();
+        code = fetch_list(cli, kind, items);
+        if (json_array_size(items) > 0) {
+            fprintf(cli->out, "%s:\n", kind->plural);
+            print_table(cli, kind, items);
+            fputc('\n', cli->out);
+        }
+        json_decref(items);
+    }
+    json_decref(index);
+    return code;
+}
+
 static int get_kinds(struct cli *cli, char *list, json_t *all)
 {
     int worst = CLI_OK;
@@ -498,7 +537,7 @@ static int get_kinds(struct cli *cli, char *list, json_t *all)
         if (kind == NULL) {
             return CLI_USAGE;
         }
-        int code = get_kind(cli, kind, rest != NULL, all);
+        int code = get_kind(cli, kind, rest != NULL || lists_other_kinds(cli), all);
         worst = MAX(worst, code);
         if (code == CLI_NO_CONNECTION || code == CLI_USAGE) {
             break;
@@ -529,6 +568,9 @@ int cmd_get(struct cli *cli)
         return cli_fail(cli, CLI_USAGE, "names can be used with only one kind");
     }
     int code = get_kinds(cli, list, all);
+    if (code == CLI_OK && lists_other_kinds(cli)) {
+        code = get_other_kinds(cli);
+    }
     bool as_table = cli_is_text(cli) || args->output == OUTPUT_NAME;
     if (!as_table && args->word_count == 3 && json_array_size(all) == 1) {
         cli_print(cli, json_array_get(all, 0), args->output);

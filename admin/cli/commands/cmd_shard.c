@@ -1,12 +1,13 @@
 /*
  * shards, shard, hosts and explain: what is placed where, and what happens to a request.
  */
-#include "admin/cli/cli.h"
+#include "admin/cli/commands/commands.h"
 #include "admin/cli/table.h"
 
 #include "node/base/mem.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/manifest.h"
+#include "proto/problem_code.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -133,6 +134,26 @@ static void print_policies(struct cli *cli, const json_t *answer)
     json_decref(part);
 }
 
+static void print_problem_records(struct cli *cli, const json_t *answer)
+{
+    const json_t *records = json_object_get(answer, "problemRecords");
+    bool has_sentences = json_array_size(json_object_get(answer, "problems")) > 0;
+    for (size_t i = 0; i < json_array_size(records); i++) {
+        const json_t *record = json_array_get(records, i);
+        const char *code = text_at(record, "code");
+        bool is_said = has_sentences && problem_code_named(code) == PROBLEM_TrafficFailing;
+        for (size_t j = 0; j < json_array_size(value_at(answer, "problems")); j++) {
+            is_said |= json_equal(json_array_get(value_at(answer, "problems"), j),
+                                  value_at(record, "message")) != 0;
+        }
+        char *subject = cli_problem_subject(record);
+        fprintf(cli->out, "%s: %s, %s%s%s\n  %s\n", text_at(record, "severity"), code, subject,
+                is_said ? "" : ": ", is_said ? "" : text_at(record, "message"),
+                text_at(record, "remedy"));
+        mem_free(subject);
+    }
+}
+
 static void print_explanation(struct cli *cli, const json_t *answer)
 {
     static const char *const titles[] = {"BACKEND", "PERCENT", "ADDRESS", "WEIGHT",
@@ -142,6 +163,7 @@ static void print_explanation(struct cli *cli, const json_t *answer)
     bool has_zone = false;
     fprintf(cli->out, "As %s: %s\n", text_at(answer, "node"), text_at(answer, "result"));
     cli_print_texts(cli->out, "Problem: ", json_object_get(answer, "problems"));
+    print_problem_records(cli, answer);
     if (text_at(answer, "route")[0] != '\0') {
         fprintf(cli->out, "Route:  %s\nAction: %s\n", text_at(answer, "route"),
                 text_at(answer, "action"));

@@ -73,6 +73,14 @@ int change_write(struct cli *cli, const json_t *documents, enum change_mode mode
 /* As cli_get. It also finds a member or a namespace in use that has no stored object. */
 int cli_get_named(struct cli *cli, const struct kind *kind, const char *name, json_t **ret_object);
 
+/* ---- Problems and incidents ---- */
+
+/* As cli_call, but explains it if the node's version has no list of problems. */
+int cli_call_problems(struct cli *cli, const struct request *request, json_t **ret_json);
+
+/* The subject of a record, such as "Route shop/web". Free it with mem_free. */
+char *cli_problem_subject(const json_t *record);
+
 /* ---- The parts of `skeinctl expose` that deal with ACME. All return an exit code. ---- */
 
 #define OPTIONS_ACME   (OPTION_ACME | OPTION_ACME_CA | OPTION_ACME_EMAIL)
