@@ -273,3 +273,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Writes to the node's database fail.
+      # Every node has the same values of skein_problems, so these alerts fire once for the cluster.
+      - alert: SkeinProblemCritical
+        expr: max by (job, code) (skein_problems{severity="Critical"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Clients fail, or a node is lost. skeinctl problems has the subject and the remedy.
+      - alert: SkeinProblemWarning
+        expr: max by (job, code) (skein_problems{severity="Warning"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Skein works around a fault, or traffic will stop later. skeinctl problems has the subject and the remedy.

@@ -68,8 +68,9 @@ def test_guides_start_with_an_example():
 
 
 def words(page):
-    """Counts what a reader sees, without hidden commands and the marks of tables."""
-    return len(re.findall(r"\S*\w\S*", re.sub(r"<!--.*?-->", "", page.read_text(), flags=re.S)))
+    """Counts what a reader sees, without hidden commands, the marks of tables and a generated end."""
+    written = page.read_text().partition("<!-- Generated")[0]
+    return len(re.findall(r"\S*\w\S*", re.sub(r"<!--.*?-->", "", written, flags=re.S)))
 
 
 def test_guides_and_recipes_are_short():

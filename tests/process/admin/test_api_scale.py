@@ -81,6 +81,30 @@ def test_sorted_lists_compute_only_what_has_changed(node):
     assert troubled(node) == []
 
 
+def test_problems_name_a_shared_backend_once(node):
+    def work(**query):
+        before = node.api.metric("skein_admin_list_summaries_total")
+        response = get(node, "problems", namespace="default", **query)
+        found = [(item["code"], item["subject"]["name"]) for item in response["items"]]
+        return found, node.api.metric("skein_admin_list_summaries_total") - before
+
+    node.api.apply(documents(backend("shared")))
+    assert work(severity="Warning") == ([], 0)
+    assert work()[0] == [("BackendEmpty", "shared")]
+    found, computed = work()
+    assert found == [("BackendEmpty", "shared")] and computed < COUNT / 3
+    node.api.delete("backends", "shared")
+    assert work()[0] == [("BackendMissing", "shared")]
+    node.api.apply(documents(backend("shared", "192.0.2.1:80")))
+    assert work()[0] == []
+
+    extra = [route(f"x{i}", "h1.test", "shared") for i in range(60)]
+    node.api.apply(documents(*(labelled(item, tier="web") for item in extra)))
+    response = get(node, "problems", code="NotAdmitted")
+    assert (len(response["items"]), response["total"], response["truncated"]) == (50, 60, True)
+    node.api.apply(documents(*extra), "?delete=true")
+
+
 def test_sorted_lists_follow_health(node):
     with contextlib.closing(Origin("web")) as origin:
         check = {"type": "Tcp", "interval": "100ms", "fall": 1}

@@ -86,7 +86,7 @@ def test_a_browser_shows_the_cluster(make_cluster, make_origin, tmp_path):
         assert page.run("document.title") == "Routes - r1 - Skein"
 
         visit(page, "page=overview")
-        page.wait_text("#attention", "Route shop/lost", "there is no Backend nowhere")
+        page.wait_text("#attention", "Notice Backend shop/nowhere", "Route shop/lost", "Create the Backend")
 
         visit(page, "kind=backends&open=shop/web")
         page.wait_text("#targets", f"127.0.0.1:{origin.port}\tup")

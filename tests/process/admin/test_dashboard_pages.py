@@ -43,12 +43,15 @@ def test_a_route_that_fails_on_another_node(cluster, page):
     with Load([cluster[1].http_port], "dead.test", clients=1, pause=0.1):
         until(lambda: cluster[0].api.get("routes", "dead")["status"].get("problems"), "the route fails", 30)
         page.open(cluster[0].url)
-        page.wait_text("#attention", f"Route default/dead: on r2, all traffic is failing: connection refused by {dead}")
-        page.click("#attention .line a")
-        page.wait_text("#objects", "Next page", "of 61")
+        page.wait_text("#attention", f"Endpoint default/{dead}", "found on r2", "Notice Backend default/missing")
+        assert len(texts(page, "#attention a[href*=missing]")) == 1
+        page.click("#attention a[href*=missing]")
+        page.wait_text("#objects", "Next page", "of 60")
         assert page.run("document.querySelectorAll('#objects tbody tr').length") == 25
         page.run("history.back()")
         page.click("#attention a[href$=dead]")
+        page.wait_text("#targets", "on r2, ")
+        page.run("location.hash = 'open=default/dead'")
         page.wait_text("#targets", f"{dead}\tfailing")
         page.wait_text("#traffic", "5xx 100%")
     until(lambda: peak(page, "errors") == peak(page, "rate") > 0 and peak(page, "latency") > 0, "the charts agree", 60)
@@ -434,13 +437,18 @@ def test_shards_by_node_and_a_silent_node(make_cluster, page):
     cluster.wait_ready()
     first.api.put("shards", "edge", {"nodeSelector": "name=r1"})
     until(lambda: first.api.get("shards", "edge")["status"].get("nodes") == ["r1"], "r1 is an owner", 30)
+    first.api.put("settings", "default", {"alerts": {"openAfter": "1s"}})
     second.kill()
     page.open(first.url)
-    page.wait_text("#attention", "Node r2 sent no traffic data")
+    page.wait_text("#attention", "Critical Node r2", "NodeDown for", "skeinctl forget NODE")
     page.wait_text("#traffic", "The traffic of r2 is missing")
-    page.click("#attention a")
+    until(lambda: page.run("Chart.getChart('chart-rate').options.plugins.changes.spans.length"), "it is marked", 60)
+    page.click("#attention a[href$=nodes]")
     page.wait_text("#cluster tbody tr:first-child", "r1", "edge")
-    assert "edge" not in page.wait_text("#cluster tbody tr:last-child", "r2")
+    assert "edge" not in page.wait_text("#cluster tbody tr:last-child", "r2", "Critical")
+    page.click("#page-changes")
+    text = page.wait_text("#changes", "Node r2", "NodeDown, open for", "Shard edge")
+    assert text.index("Node r2") < text.index("Shard edge")
 
 
 def test_zones_and_limits_are_shown(cluster, page):

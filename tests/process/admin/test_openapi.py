@@ -127,7 +127,7 @@ def node_operations(call):
                 "/v1/shards/all/hosts?limit=1", "/v1/nodes/r1/hosts", "/v1/traffic", "/v1/traffic/history",
                 f"/v1/tail?host={HOST}", "/v1/audit?allNodes=true", "/v1/totals", "/v1/routes?sort=-host&limit=1",
                 "/v1/traffic?backend=default/web", "/v1/history?byWrite=true",
-                "/v1/traffic?route=default/web&failures=true"):
+                "/v1/traffic?route=default/web&failures=true", "/v1/problems", "/v1/incidents"):
         call("GET", url)
     for url in (f"https://{HOST}/", "http://unknown.test/", "tcp://:9000"):
         call("POST", "/v1/explain", {"url": url, "client": "192.0.2.7"})
