@@ -119,8 +119,12 @@ def test_a_drain_keeps_connections_unless_the_log_says_otherwise(fleet):
 
 
 def test_the_log_says_that_the_kernel_rejects_the_rules(fleet):
-    holder, other = pair(fleet)
-    fleet.run(other.ns, ["nft", f"add table ip skein_{VIP}"])  # the node cannot own this table
+    other = fleet.provide()
+    fleet.run(other.ns, ["nft", f"add table ip skein_{VIP}"])  # before the node can make and own it
+    fleet.begin(1, "Failover")
+    holder = fleet.nodes[1]
+    holder.ctl("vip", "move", "four", holder.name)
+    fleet.settle()
     holder.ctl("vip", "move", "four", other.name)
     wait_logged(other, r"connections are reset.* name=four .*kernel rejected")
     assert other.holds()
