@@ -30,13 +30,13 @@ X(RequestsRefused, RequestsRefused, NOTICE, PROBLEM_JOINS_STATUS,
 X(HandshakesRefused, HandshakesRefused, CRITICAL, PROBLEM_JOINS_STATUS,
   "Clients refuse the certificate of a host.",
   "Upload a certificate that covers the host, together with its intermediates.")
-X(CertificateInvalid, CertificateInvalid, CRITICAL, PROBLEM_IS_EVIDENT,
-  "A Certificate has expired, is not valid yet, or cannot be used.",
+X(CertificateInvalid, CertificateInvalid, CRITICAL, 0,
+  "A Certificate that is in use has expired, is not valid yet, or cannot be used.",
   "Replace it with `skeinctl create certificate --force`, or delete it.")
-X(CertificateExpiring, CertificateInvalid, WARNING, PROBLEM_IS_EVIDENT,
-  "A Certificate expires soon.", "Renew it. With ACME, see why the order fails.")
+X(CertificateExpiring, CertificateInvalid, WARNING, 0,
+  "A Certificate that is in use has less than 7 days and a fifth of its lifetime left.", "Renew it. With ACME, see why the order fails.")
 X(TlsMaterialOutdated, TlsMaterialOutdated, WARNING, PROBLEM_IS_EVIDENT,
-  "An intermediate, CA, CRL or OCSP response has expired or cannot be used.",
+  "An intermediate, CA, CRL or OCSP response has expired or expires soon.",
   "Replace what the message names.")
 X(ProblemsOmitted, ProblemsOmitted, WARNING, 0,
   "A node has found more problems than it can list.",

@@ -101,6 +101,9 @@ void proxy_collect_flows(struct proxy *proxy, const struct proxy_flow_visitor *v
         for (size_t i = 0; i < table->used.failures; i++) {
             visitor->failed(visitor->ctx, table->failures[i].key, &table->failures[i].request);
         }
+        for (size_t i = 0; i < table->used.handshakes; i++) {
+            visitor->handshakes(visitor->ctx, &table->handshakes[i]);
+        }
         for (size_t tail = 0; tail < PROXY_TAILS_MAX; tail++) {
             visit_tail(table, tail, proxy->node_name, visitor);
         }
@@ -121,6 +124,53 @@ void proxy_set_tail(struct proxy *proxy, size_t tail, const char *host, const ch
                      recorder_hash(namespace_, strlen(namespace_)));
         (void)atomic_fetch_or(&recorder->tails, 1U << tail);
     }
+}
+
+void proxy_watch_handshakes(struct proxy *proxy, const uint64_t *ids, size_t count)
+{
+    for (size_t i = 0; i < proxy->worker_count; i++) {
+        struct recorder *recorder = &proxy->workers[i]->recorder;
+        for (size_t j = 0; j < count; j++) {
+            atomic_store(&recorder->watched_hosts[j], ids[j]);
+        }
+        atomic_store(&recorder->watched_count, (uint32_t)count);
+    }
+}
+
+enum flow_cause flow_failure_cause(const struct flow_failure *failure)
+{
+    static const enum flow_cause causes[REASON_COUNT] = {
+        [REASON_MATCH_LIMIT] = FLOW_CAUSE_REQUEST,
+        [REASON_NOT_IMPLEMENTED] = FLOW_CAUSE_REQUEST,
+        [REASON_NOT_CACHED] = FLOW_CAUSE_REQUEST,
+        [REASON_BAD_VERSION] = FLOW_CAUSE_REQUEST,
+        [REASON_OVERLOAD] = FLOW_CAUSE_NODE,
+        [REASON_NODE_STALE] = FLOW_CAUSE_NODE,
+        [REASON_ROUTE_BLOCKED] = FLOW_CAUSE_NODE,
+        [REASON_AUTH_UNAVAILABLE] = FLOW_CAUSE_SERVICE,
+        [REASON_WAF_UNAVAILABLE] = FLOW_CAUSE_SERVICE,
+        [REASON_QUEUE_FULL] = FLOW_CAUSE_QUEUE,
+        [REASON_QUEUE_TIMEOUT] = FLOW_CAUSE_QUEUE,
+        [REASON_NO_ENDPOINT] = FLOW_CAUSE_NO_ENDPOINT,
+        [REASON_CONNECT_FAILED] = FLOW_CAUSE_CONNECT,
+        [REASON_CONNECT_TIMEOUT] = FLOW_CAUSE_CONNECT,
+        [REASON_ENDPOINT_TLS] = FLOW_CAUSE_CONNECT,
+        [REASON_ENDPOINT_CERTIFICATE] = FLOW_CAUSE_CONNECT,
+        [REASON_SERVER_TIMEOUT] = FLOW_CAUSE_TIMEOUT,
+        [REASON_REQUEST_TIMEOUT] = FLOW_CAUSE_TIMEOUT,
+        [REASON_NONE] = FLOW_CAUSE_ENDPOINT,
+        [REASON_UPSTREAM_CLOSED] = FLOW_CAUSE_ENDPOINT,
+        [REASON_BAD_RESPONSE] = FLOW_CAUSE_ENDPOINT,
+    };
+    /* Limits and access rules can be set to refuse with a 5xx status. */
+    bool is_refusal =
+        failure->reason != REASON_NONE && reason_row((enum reason)failure->reason)->status < 500;
+    return is_refusal ? FLOW_CAUSE_REQUEST : causes[failure->reason];
+}
+
+const char *flow_reason_label(uint16_t reason)
+{
+    return reason_row((enum reason)reason)->label;
 }
 
 double flow_bucket_ms(size_t bucket)

@@ -158,7 +158,7 @@ struct proxy_load proxy_backend_load(const struct proxy *proxy, const char *name
         for (uint32_t i = 0; i < set->count; i++) {
             struct proxy_load load = load_of(set->entries[i].endpoint);
             total.active += load.active;
-            visit(ctx, set->entries[i].endpoint->text, &load);
+            visit(ctx, endpoint_text(set->entries[i].endpoint), &load);
         }
         total.queued += place_waiting(at);
         for (size_t i = 0; i < at->slot_count; i++) {

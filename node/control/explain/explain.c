@@ -6,6 +6,7 @@
 #include "admin/server/problem.h"
 #include "node/base/crash_subject.h"
 #include "node/base/mem.h"
+#include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
 #include "node/control/explain/explain_int.h"
 #include "node/control/ownership/routing_place.h"
@@ -17,6 +18,7 @@
 #include "node/http/uri.h"
 #include "node/proxy/quic/proxy_http3.h"
 #include "node/proxy/worker/proxy_challenges.h"
+#include "proto/codec/json_path.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -315,6 +317,33 @@ static enum way put_route_owners(struct explanation *explanation, const struct r
     return way;
 }
 
+/* Call it after the outcome. Only a client that skips verification gets as far as that. */
+static void explain_certificate(struct explanation *explanation, const struct question *question,
+                                const struct route *route)
+{
+    if (!route->terminates_tls || host_tls_decider(route->host) == NULL) {
+        return;
+    }
+    const struct shown_certificate shown =
+        host_shown_certificate(explanation->routing, route->host, question->host);
+    if (shown.is_of_namespace && admission_same_namespace(shown.cert->id, route->id)) {
+        put_text(explanation->json, "certificate", shown.cert->id);
+    }
+    if (shown.fault == CERTIFICATE_FITS) {
+        return;
+    }
+    struct shown_certificate visible = shown;
+    visible.is_of_namespace = json_object_get(explanation->json, "certificate") != NULL;
+    char *fault = shown_certificate_fault(&visible, question->host);
+    explain_step(explanation, "clients that verify certificates refuse the handshake: %s", fault);
+    if (json_object_get(explanation->json, "status") == NULL) {
+        explain_result(explanation, 0,
+                       "clients refuse the TLS handshake, because %s; without verification, %s",
+                       fault, text_at(explanation->json, "result"));
+    }
+    mem_free(fault);
+}
+
 static int explain_request(struct explanation *explanation, struct question *question,
                            struct err_info *err)
 {
@@ -386,6 +415,9 @@ static int explain_request(struct explanation *explanation, struct question *que
         }
         (void)json_array_extend(explanation->steps, explanation->trace_steps);
         explain_outcome(explanation, question, route, way);
+        if (protocol == BUILTIN_HTTPS) {
+            explain_certificate(explanation, question, route);
+        }
         explain_cache(explanation, question, route, way);
     }
     return RC_OK;

@@ -7,13 +7,11 @@
 #include "node/base/tenant.h"
 #include "node/base/timesrc.h"
 
-#include <netinet/in.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
 enum {
-    IPV6_CLIENT_BYTES = 6,
     REWORD_MS = 10000, /* a finding whose message alone changes is published this often */
     /* These parts of the limits are kept for more severe findings. */
     NOTICE_EIGHTHS = 2,
@@ -42,30 +40,6 @@ struct findings {
     uint64_t round;
     enum problem_severity omitted; /* the worst that had no room in this round */
 };
-
-uint32_t client_hash(const struct addr *client)
-{
-    const uint8_t *bytes = (const void *)&client->in4.sin_addr;
-    size_t len = sizeof(client->in4.sin_addr);
-    if (client->sa.sa_family == AF_INET6) {
-        bool is_mapped = IN6_IS_ADDR_V4MAPPED(&client->in6.sin6_addr);
-        bytes = client->in6.sin6_addr.s6_addr + (is_mapped ? sizeof(struct in6_addr) - len : 0);
-        len = is_mapped ? len : IPV6_CLIENT_BYTES;
-    }
-    return (uint32_t)hash_sip64(0, 0, bytes, len);
-}
-
-void client_sample_add(struct client_sample *sample, uint32_t hash)
-{
-    for (size_t i = 0; i < sample->count; i++) {
-        if (sample->hashes[i] == hash) {
-            return;
-        }
-    }
-    if (sample->count < CLIENTS_NEEDED) {
-        sample->hashes[sample->count++] = hash;
-    }
-}
 
 struct findings *findings_new(void)
 {
@@ -198,7 +172,10 @@ static void tell_if_changed(struct finding_entry *entry, uint64_t now_ms,
     const struct problem_finding *finding = &entry->finding;
     uint64_t traits = (uint64_t)finding->severity << 2 | (uint64_t)finding->is_covered << 1 |
                       (uint64_t)(finding->clients != NULL);
-    uint64_t facts = hash_sip64(traits, finding->code, &entry->clients, sizeof(entry->clients));
+    /* It does not matter which clients a full sample has. */
+    size_t sampled = entry->clients.count % CLIENTS_NEEDED * sizeof(entry->clients.hashes[0]);
+    uint64_t facts = hash_sip64(traits, (uint64_t)finding->code << 8 | entry->clients.count,
+                                entry->clients.hashes, sampled);
     uint64_t words = hash_sip64(0, 0, entry->message, strlen(entry->message));
     if (facts != entry->told_facts ||
         (words != entry->told_words && now_ms >= entry->told_ms + REWORD_MS)) {

@@ -7,24 +7,14 @@
 #ifndef SKEIN_NODE_CONTROL_MODULE_FINDINGS_H
 #define SKEIN_NODE_CONTROL_MODULE_FINDINGS_H
 
-#include "node/base/addr.h"
+#include "node/base/client_sample.h"
 #include "proto/problem_code.h"
 
 enum {
     FINDINGS_MAX = 512,
     NAMESPACE_FINDINGS_MAX = 128,
     FINDING_MESSAGE_MAX = 320,
-    CLIENTS_NEEDED = 5,
 };
-
-/* A few distinct clients, as hashes of their IPv4 address or IPv6 /48. It starts zeroed. */
-struct client_sample {
-    uint32_t hashes[CLIENTS_NEEDED];
-    uint32_t count;
-};
-
-uint32_t client_hash(const struct addr *client);
-void client_sample_add(struct client_sample *sample, uint32_t hash);
 
 /* The texts are copied. */
 struct problem_finding {

@@ -7,13 +7,16 @@
 #include "node/base/metrics_text.h"
 #include "node/base/series_limit.h"
 #include "node/base/timesrc.h"
+#include "node/control/module/findings.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/validate/acme.h"
 
 #include <inttypes.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+enum { CANDIDATES_MAX = 2 * FINDINGS_MAX };
 enum { LOG_BURST = 50 /* lines a second: all of them may come from one issuer */ };
 
 enum cert_stage cert_stage_of(int64_t not_after_s, int64_t now_s)
@@ -36,6 +39,66 @@ enum cert_stage cert_stage_of_object(const struct object *object, const struct t
     bool on_schedule = acme_issuer(object) != NULL &&
                        now_s < info->not_after - (info->not_after - info->not_before) / 4;
     return on_schedule ? CERT_STAGE_FAR : cert_stage_of(info->not_after, now_s);
+}
+
+/* A week of warning would cover the whole life of a six-day certificate. */
+static bool needs_renewal(const struct tls_cert_info *info, int64_t now_s)
+{
+    return info->not_after - now_s <
+           MIN((info->not_after - info->not_before) / 5, (int64_t)7 * CERT_DAY_S);
+}
+
+/* ---- problems ---- */
+
+/* With Shards, only the owners of a host choose its certificate by name. */
+static bool is_in_use(const struct routing *routing, const struct cert *cert)
+{
+    return cert->shown != NULL || cert->routes != NULL || cert->tcp_routes != NULL ||
+           cert->pools != NULL || cert->listener_count != 0 || cert == routing->certs.standard;
+}
+
+static bool is_overdue(const struct routing *routing, const struct cert *cert, int64_t now_s)
+{
+    if (cert->tls == NULL) {
+        return cert->fault != NULL && is_in_use(routing, cert);
+    }
+    return is_in_use(routing, cert) &&
+           (!cert_is_valid(cert, now_s) || needs_renewal(tls_cert_info(cert->tls), now_s));
+}
+
+static void add_finding(const struct cert *cert, int64_t now_s, struct findings *findings)
+{
+    struct problem_finding finding = {
+        .code = PROBLEM_CertificateInvalid, .kind = "Certificate", .subject = cert->id};
+    if (cert->tls == NULL) {
+        findings_add(findings, &finding, "it cannot be used: %s", cert->fault);
+        return;
+    }
+    const struct tls_cert_info *info = tls_cert_info(cert->tls);
+    const char *event = "expired at";
+    int64_t when_s = info->not_after;
+    if (now_s < info->not_before) {
+        event = "is not valid before";
+        when_s = info->not_before;
+    } else if (now_s < info->not_after) {
+        event = "expires at";
+        finding.code = PROBLEM_CertificateExpiring;
+    }
+    char when[TIME_TEXT_MAX];
+    findings_add(findings, &finding, "it %s %s", event,
+                 time_format_wall((uint64_t)MAX(when_s, (int64_t)0) * 1000, when));
+}
+
+void certs_find_problems(const struct routing *routing, int64_t now_s, struct findings *findings)
+{
+    for (size_t i = 0; i < json_array_size(routing->certs.overdue); i++) {
+        const char *id = json_string_value(json_array_get(routing->certs.overdue, i));
+        const struct cert *cert = NULL;
+        HASH_FIND_STR(routing->certs.by_id, id, cert);
+        if (cert != NULL && is_overdue(routing, cert, now_s)) {
+            add_finding(cert, now_s, findings);
+        }
+    }
 }
 
 /* ---- the log ---- */
@@ -62,7 +125,13 @@ static void tell(struct routing *routing, const struct cert *cert, int64_t now_s
 void certs_watch(struct routing *routing, int64_t now_s)
 {
     struct cert *cert;
+    struct series_limit limit = {.max = CANDIDATES_MAX};
+    json_decref(routing->certs.overdue);
+    routing->certs.overdue = json_array();
     for (cert = routing->certs.by_id; cert != NULL; cert = cert->hh.next) {
+        if (is_overdue(routing, cert, now_s) && series_limit_take(&limit, cert->id, 1)) {
+            (void)json_array_append_new(routing->certs.overdue, json_string_nocheck(cert->id));
+        }
         if (cert->tls == NULL) {
             continue;
         }
@@ -77,6 +146,7 @@ void certs_watch(struct routing *routing, int64_t now_s)
             tell(routing, cert, now_s);
         }
     }
+    tenant_tally_clear(&limit.held);
 }
 
 /* ---- metrics ---- */
@@ -105,13 +175,6 @@ static size_t state_of(const struct object *object, const struct tls_cert_info *
            : info->not_before > now_s  ? STATE_EARLY
            : stage != CERT_STAGE_FAR   ? STATE_EXPIRING
                                        : STATE_VALID;
-}
-
-/* A week of warning would cover the whole life of a six-day certificate. */
-static bool needs_renewal(const struct tls_cert_info *info, int64_t now_s)
-{
-    return info->not_after - now_s <
-           MIN((info->not_after - info->not_before) / 5, (int64_t)7 * CERT_DAY_S);
 }
 
 /* These have a limit of their own, so that healthy short-lived certificates cannot hide them. */

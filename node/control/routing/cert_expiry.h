@@ -36,4 +36,9 @@ struct routing;
 /* Look at all of them; about every ten seconds. */
 void certs_watch(struct routing *routing, int64_t now_s);
 
+struct findings;
+
+/* Adds those that are in use and need renewal, of the ones that certs_watch has last noticed. */
+void certs_find_problems(const struct routing *routing, int64_t now_s, struct findings *findings);
+
 #endif

@@ -23,6 +23,7 @@
 #include "proto/validate/route_auth.h"
 #include "proto/validate/validate.h"
 
+#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -493,6 +494,7 @@ void routing_free(struct routing *routing)
     lists_clear(routing);
     revoke_clear(routing);
     unadmitted_forget(routing);
+    json_decref(routing->failed_pools);
     tls_policy_unref(routing->tls_policy);
     prober_free(routing->prober);
     resolver_free(routing->resolver);

@@ -26,15 +26,9 @@ bool routing_is_placed(const struct routing *routing)
 
 static struct host *find_placed(const struct routing *routing, uint64_t id, const char *name)
 {
-    const struct route_table *table = NULL;
-    if (id != PROXY_TABLE_DEFAULT) {
-        table = routing->tables.by_name;
-        while (table != NULL && table->id != id) {
-            table = table->hh.next;
-        }
-        if (table == NULL) {
-            return NULL;
-        }
+    const struct route_table *table = table_with_id(routing, id);
+    if (table == NULL && id != PROXY_TABLE_DEFAULT) {
+        return NULL;
     }
     struct host *host = host_find(routing, table, name);
     return host != NULL && host->place != NULL ? host : NULL;

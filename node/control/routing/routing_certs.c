@@ -14,6 +14,7 @@
 #include "proto/validate/validate.h"
 
 #include <inttypes.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -104,6 +105,7 @@ void certs_deinit(struct routing *routing)
     certs_release(routing, routing->certs.standard);
     routing->certs.standard = NULL;
     tls_watch_deinit(&routing->certs.watch);
+    json_decref(routing->certs.overdue);
     MEM_FREE(routing->certs.policy_warning);
     MEM_FREE(routing->certs.http3_warning);
     HASH_ITER (hh, routing->certs.by_id, cert, next) {

@@ -80,6 +80,7 @@ struct certs {
     struct cert *standard; /* that Settings name, CERTIFICATE_CUSTOM_DEFAULT or CERT_STANDARD */
     bool standard_named;   /* Settings name it */
     struct log_limit expiry_log;
+    struct json_t *overdue; /* the ids for certs_find_problems; NULL: none */
     struct tls_watch watch;
     struct tls_trial_cache trials;
     char *policy_warning;     /* about the TLS policy of Settings; NULL: none */

@@ -136,7 +136,6 @@ static void pool_compile(struct routing *routing, struct pool *pool)
     checks_sync(routing, pool, &expansion);
     set_tokens(routing, &expansion);
     struct proxy_backend policy = compile_backend(pool_spec(pool), settings_spec_of(routing));
-    policy.has_names = pool->name_count != 0;
     const Skein__BackendSpec *spec = pool_spec(pool);
     if (spec != NULL && compile_target_enabled(spec->tls)) {
         policy.tls = pool->extra->target;

@@ -155,7 +155,8 @@ struct routing {
     struct route *routes;
     struct host *hosts;
     struct pool *pools;
-    struct json_t *unadmitted; /* routing_unadmitted.c; NULL: not collected */
+    struct json_t *unadmitted;   /* routing_unadmitted.c; NULL: not collected */
+    struct json_t *failed_pools; /* see routing_note_failure; NULL: none */
     struct node_extra *node_extras;
     size_t node_count;       /* of the loaded pools */
     struct objects *objects; /* NULL: the index holds pointers to all objects */
@@ -260,6 +261,11 @@ const struct route_extra *route_extra(const struct route *route);
 struct route_extra *route_extend(struct route *route);
 /* Why the route is not served; the text is the route's from now on. */
 void route_refuse(struct route *route, char *refusal);
+
+/* ---- routing_prompts.c ---- */
+
+/* Appends a Backend to failed_pools, the ordered set that traffic/sick_endpoints.c examines. */
+void routing_note_failure(struct routing *routing, const char *backend);
 
 /* ---- routing_compile.c ---- */
 

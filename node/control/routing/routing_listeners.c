@@ -10,6 +10,15 @@
 
 enum { HOST_KEY_MAX = NAME_LONG_MAX_BYTES + 3 + sizeof(uint64_t) };
 
+const struct route_table *table_with_id(const struct routing *routing, uint64_t id)
+{
+    const struct route_table *table = id != PROXY_TABLE_DEFAULT ? routing->tables.by_name : NULL;
+    while (table != NULL && table->id != id) {
+        table = table->hh.next;
+    }
+    return table;
+}
+
 struct route_table *table_find(const struct routing *routing, const char *name)
 {
     struct route_table *table = NULL;

@@ -90,6 +90,8 @@ void tables_flush(struct routing *routing);
 void tables_sweep(struct routing *routing, bool all);
 
 struct route_table *table_find(const struct routing *routing, const char *name);
+/* Returns NULL for the default table, and for an unknown id. */
+const struct route_table *table_with_id(const struct routing *routing, uint64_t id);
 /* Finds or adds a table. Returns NULL, the default table, for the name NULL. */
 struct route_table *table_use(struct routing *routing, const char *name);
 

@@ -123,6 +123,7 @@ static void log_name(struct routing *routing, struct endpoint_node *node)
     uint32_t left_out = 0;
     if (failing != node->name_failing) {
         change_mark(node->pool->name);
+        routing_note_failure(routing, node->pool->name);
     }
     if (failing == node->name_failing ||
         !log_limit_pass(&routing->name_log, LOG_BURST, &left_out)) {

@@ -8,6 +8,8 @@
 #include "node/net/dns/resolver.h"
 #include "node/proxy/api/proxy_failures.h"
 
+#include <jansson.h>
+
 enum { RECENT_MS = 3000 }; /* longer than the time between two calls, even on a busy node */
 
 /* Returns whether a health check has found one of the name's addresses down. */
@@ -29,10 +31,22 @@ static bool prompt_name(const struct endpoint_node *node, uint64_t now_ms)
     return has_down;
 }
 
+void routing_note_failure(struct routing *routing, const char *backend)
+{
+    if (routing->failed_pools == NULL) {
+        routing->failed_pools = json_object();
+    }
+    (void)json_object_set_new_nocheck(routing->failed_pools, backend, json_true());
+}
+
 static void prompt_pool(void *routing, const char *name)
 {
     const struct pool *pool = pool_named(routing, name);
     if (pool == NULL || pool->backend == NULL) {
+        return;
+    }
+    routing_note_failure(routing, name);
+    if (pool->name_count == 0) {
         return;
     }
     uint64_t now_ms = time_mono_ms();

@@ -190,20 +190,28 @@ static bool warn_of_unused(struct route *route, const struct cert *named, bool h
     return named->tls == NULL || !has_other;
 }
 
+static size_t choose_certificates(const struct routing *routing, const struct host *host,
+                                  const struct route *decider,
+                                  struct cert *chosen[TLS_CERT_PAIRS_MAX])
+{
+    const struct route *naming = oldest(host, names_certificate);
+    if (naming != NULL) {
+        chosen[0] = naming->extra->cert;
+        return 1;
+    }
+    if (table_covers(host->table, host->name)) {
+        return 0; /* the handshake picks it */
+    }
+    return certs_choose(routing, route_object(decider)->message->metadata->namespace_, host->name,
+                        chosen);
+}
+
 static void settle_certificate(struct routing *routing, struct host *host,
                                const struct route *decider, struct proxy_host_tls *tls)
 {
-    struct route *naming = oldest(host, names_certificate);
+    const struct route *naming = oldest(host, names_certificate);
     struct cert *chosen[TLS_CERT_PAIRS_MAX];
-    size_t count = 1;
-    if (naming != NULL) {
-        chosen[0] = naming->extra->cert;
-    } else if (table_covers(host->table, host->name)) {
-        count = 0; /* the handshake picks it */
-    } else {
-        count = certs_choose(routing, route_object(decider)->message->metadata->namespace_,
-                             host->name, chosen);
-    }
+    size_t count = choose_certificates(routing, host, decider, chosen);
     certs_show(host, chosen, count);
     struct cert *cert = count > 0 ? chosen[0] : NULL;
     tls->cert = count > 0 ? certs_join(chosen, count) : NULL;
@@ -248,6 +256,67 @@ static void settle_certificate(struct routing *routing, struct host *host,
                                    cert->id));
         }
     }
+}
+
+/* As the handshake chooses: a valid one that covers the name, any that does, or the default. */
+static const struct cert *listener_certificate(const struct route_table *table, const char *name)
+{
+    const Skein__ListenerSpec *spec = table_spec(table);
+    const struct cert *best = NULL;
+    for (size_t i = 0; spec != NULL && i < table->cert_count; i++) {
+        const struct cert *cert = table->certs[i];
+        if (cert->tls == NULL) {
+            continue;
+        }
+        if (i < spec->n_certificates ? tls_cert_covers(cert->tls, name) : best == NULL) {
+            best = best == NULL || (!best->was_valid && cert->was_valid) ? cert : best;
+        }
+    }
+    return best;
+}
+
+struct shown_certificate host_shown_certificate(const struct routing *routing,
+                                                const struct host *host, const char *name)
+{
+    const struct route *decider = host_tls_decider(host);
+    const char *namespace_ = route_object(decider)->message->metadata->namespace_;
+    struct cert *chosen[TLS_CERT_PAIRS_MAX];
+    struct shown_certificate shown = {0};
+    if (choose_certificates(routing, host, decider, chosen) > 0 && chosen[0]->tls != NULL) {
+        shown.cert = chosen[0];
+    } else {
+        shown.cert = listener_certificate(host->table, name);
+        shown.is_default = shown.cert == NULL || !tls_cert_covers(shown.cert->tls, name);
+    }
+    if (shown.cert == NULL && routing->certs.standard != NULL &&
+        routing->certs.standard->tls != NULL) {
+        shown.cert = routing->certs.standard;
+    }
+    /* A wildcard host also takes deeper names, which no certificate can cover. */
+    if (shown.cert == NULL || (!tls_cert_covers(shown.cert->tls, name) &&
+                               !tls_cert_covers(shown.cert->tls, host->name))) {
+        shown.fault = CERTIFICATE_OTHER_NAME;
+    } else if (!cert_is_valid(shown.cert, (int64_t)(time_wall_ms() / 1000))) {
+        shown.fault = CERTIFICATE_OUT_OF_DATE;
+    }
+    shown.is_of_namespace = shown.cert != NULL &&
+                            strncmp(shown.cert->id, namespace_, strlen(namespace_)) == 0 &&
+                            shown.cert->id[strlen(namespace_)] == '/';
+    return shown;
+}
+
+char *shown_certificate_fault(const struct shown_certificate *shown, const char *name)
+{
+    if (shown->fault == CERTIFICATE_OTHER_NAME && shown->is_default) {
+        return mem_printf("no usable Certificate covers %s, so it has the default one", name);
+    }
+    const char *label = shown->is_of_namespace ? "Certificate " : "the host's certificate";
+    const char *id = shown->is_of_namespace ? shown->cert->id : "";
+    if (shown->fault == CERTIFICATE_OTHER_NAME) {
+        return mem_printf("%s%s does not cover %s", label, id, name);
+    }
+    bool is_early = tls_cert_info(shown->cert->tls)->not_before > (int64_t)(time_wall_ms() / 1000);
+    return mem_printf("%s%s %s", label, id, is_early ? "is not valid yet" : "has expired");
 }
 
 static const uint8_t *policy_digest(const struct tls_policy *policy)

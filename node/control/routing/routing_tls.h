@@ -52,4 +52,19 @@ void routing_tls_flush(struct routing *routing);
  * Returns true if that is cheap to repeat; the caller then frees them with host_end_tls. */
 bool host_inspect_tls(struct routing *routing, struct host *host);
 
+enum certificate_fault { CERTIFICATE_FITS = 0, CERTIFICATE_OTHER_NAME, CERTIFICATE_OUT_OF_DATE };
+
+struct shown_certificate {
+    const struct cert *cert; /* usable, or NULL if there is none at all */
+    enum certificate_fault fault;
+    bool is_default;
+    bool is_of_namespace; /* of the route that decides the host's TLS settings */
+};
+
+/* What a client gets for a server name. The host must have a host_tls_decider. */
+struct shown_certificate host_shown_certificate(const struct routing *routing,
+                                                const struct host *host, const char *name);
+/* A new clause about a fault, which names no Certificate of another namespace. */
+char *shown_certificate_fault(const struct shown_certificate *shown, const char *name);
+
 #endif

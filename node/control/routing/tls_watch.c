@@ -9,10 +9,12 @@
 #include "node/base/pem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/module/findings.h"
 #include "node/control/routing/routing_int.h"
 #include "node/tls/crypto.h"
 #include "proto/validate/private_keys.h"
 
+#include <jansson.h>
 #include <string.h>
 
 enum { LOG_BURST = 50 };
@@ -164,6 +166,8 @@ void tls_watch_deinit(struct tls_watch *watch)
     while (watch->objects != NULL) {
         unwatch(watch, watch->objects);
     }
+    json_decref(watch->outdated);
+    watch->outdated = NULL;
 }
 
 static struct notice_cursor notices_of(const struct routing *routing,
@@ -197,13 +201,64 @@ static const struct tls_notice *next_notice(struct notice_cursor *cursor)
     return NULL;
 }
 
+/* The other notices are advice that never changes. */
+static bool depends_on_time(const struct tls_notice *notice)
+{
+    return notice->period.from_s != INT64_MIN || notice->period.until_s != INT64_MAX;
+}
+
+/* Many objects may repeat one bundle. The first id of each namespace stands for them. */
+static void note_outdated(json_t *outdated, const struct object *object,
+                          const struct tls_notice *notice)
+{
+    char *key = mem_printf("%.*s %s", (int)strcspn(object->id, "/"), object->id, notice->text);
+    const char *first = json_string_value(json_array_get(json_object_get(outdated, key), 1));
+    if (first != NULL ? strcmp(object->id, first) < 0 : json_object_size(outdated) < FINDINGS_MAX) {
+        (void)json_object_set_new_nocheck(outdated, key,
+                                          json_pack("[s,s]", object->kind->name, object->id));
+    }
+    mem_free(key);
+}
+
+void tls_watch_find_problems(const struct routing *routing, int64_t now_s,
+                             struct findings *findings)
+{
+    const char *key;
+    json_t *entry;
+    json_object_foreach(routing->certs.watch.outdated, key, entry)
+    {
+        const struct problem_finding finding = {.code = PROBLEM_TlsMaterialOutdated,
+                                                .kind = json_string_value(json_array_get(entry, 0)),
+                                                .subject =
+                                                    json_string_value(json_array_get(entry, 1))};
+        const struct tls_watched *watched =
+            find(&routing->certs.watch,
+                 objects_find(routing->objects, kind_by_name(finding.kind), finding.subject));
+        if (watched == NULL) {
+            continue;
+        }
+        struct notice_cursor cursor = notices_of(routing, watched, now_s);
+        const struct tls_notice *notice = NULL;
+        while ((notice = next_notice(&cursor)) != NULL) {
+            if (depends_on_time(notice)) {
+                findings_add(findings, &finding, "%s", notice->text);
+            }
+        }
+    }
+}
+
 void tls_watch_log(struct routing *routing, int64_t now_s)
 {
+    json_decref(routing->certs.watch.outdated);
+    routing->certs.watch.outdated = json_object();
     for (struct tls_watched *at = routing->certs.watch.objects; at != NULL; at = at->hh.next) {
         struct notice_cursor cursor = notices_of(routing, at, now_s);
         const struct tls_notice *notice = NULL;
         while ((notice = next_notice(&cursor)) != NULL) {
             uint32_t left_out = 0;
+            if (depends_on_time(notice)) {
+                note_outdated(routing->certs.watch.outdated, at->object, notice);
+            }
             if ((at->logged_s == 0 || !tls_period_has(notice->period, at->logged_s)) &&
                 log_limit_pass(&routing->certs.expiry_log, LOG_BURST, &left_out)) {
                 log_warn("TLS material needs attention", "kind=%s id=%s reason=\"%s\" more=%u",

@@ -15,6 +15,7 @@ struct routing;
 struct tls_watch {
     struct tls_watched *objects; /* only those with something to watch */
     struct tls_bundle *bundles;  /* parsed once, however many objects repeat them */
+    struct json_t *outdated;     /* for tls_watch_find_problems; NULL: none */
 };
 
 /* An object was created (before is NULL), changed, or deleted (now is NULL). */
@@ -24,6 +25,12 @@ void tls_watch_deinit(struct tls_watch *watch);
 
 /* Logs the warnings that began to apply since the previous call. */
 void tls_watch_log(struct routing *routing, int64_t now_s);
+
+struct findings;
+
+/* Adds what has expired or is about to, among what tls_watch_log has last noticed. */
+void tls_watch_find_problems(const struct routing *routing, int64_t now_s,
+                             struct findings *findings);
 
 /* Passes each current warning of the object to warn, which takes ownership of the text. */
 void tls_watch_status(const struct routing *routing, const struct object *object,

@@ -13,6 +13,7 @@ enum {
     WINDOW_TICKS = 5,
     SILENT_TICKS = 60,
     SPARSE_TICKS = 10,
+    CLIENT_TICKS = 300,
     /* There is no minimum count: if the tier reaches a share, then so does one of its nodes. */
     PERCENT_MIN = 5,
     ROUTES_MAX = 2048,
@@ -33,6 +34,8 @@ struct failing_route {
     char *backend;          /* of the reported failure; may be NULL */
     char *endpoint_cause;   /* the reported failure, if it names an endpoint; else NULL */
     bool failed_all;        /* in the last window that had requests */
+    struct route_failure latest; /* its key is NULL before the first report */
+    struct recent_clients clients;
     /* The rest describes the current window. */
     uint64_t requests;
     uint64_t errors;
@@ -103,6 +106,9 @@ static void count_window(struct failing_route **table, const struct meter *meter
         route->unchecked += sum.values[FLOW_UNCHECKED];
         route->requests += sum.values[FLOW_REQUESTS];
         route->errors += errors;
+        if (errors != 0) {
+            recent_clients_add(&route->clients, &flow->clients, flow->failure_tick);
+        }
         if (errors > route->worst_errors) {
             route->worst_errors = errors;
             route->worst = flow;
@@ -115,7 +121,10 @@ static bool evaluate(struct failing_route *route, uint64_t tick, struct reports 
 {
     if (route->requests != 0) {
         route->failed_all = route->errors >= route->requests;
+        route->latest.percent =
+            (unsigned)(MIN(route->errors, route->requests) * 100 / route->requests);
     }
+    route->latest.clients = recent_clients_within(&route->clients, tick, CLIENT_TICKS);
     if (!is_failing(route)) {
         /* A few successes do not show that a route's share of failures is below the threshold. */
         bool is_sparse = !route->is_endpoint && route->requests < 100 / PERCENT_MIN;
@@ -136,9 +145,12 @@ static bool evaluate(struct failing_route *route, uint64_t tick, struct reports 
         route->backend = mem_strndup(backend, flow_key_prefix(backend, 1));
         flow_failure_text(&route->worst->failure, key + flow_key_prefix(key, 3) + 1, text + len,
                           sizeof(text) - len);
-        if (route->unchecked * 2 > route->errors) {
-            (void)snprintf(text, sizeof(text),
-                           "requests pass uninspected, because the WAF gives no verdict");
+        mem_free(route->latest.key);
+        route->latest.key = mem_strdup(key);
+        route->latest.failure = route->worst->failure;
+        route->latest.is_unchecked = route->unchecked * 2 > route->errors;
+        if (route->latest.is_unchecked) {
+            (void)snprintf(text, sizeof(text), FAILURE_UNCHECKED_TEXT);
         }
         bool has_endpoint = key[flow_key_prefix(key, 3) + 1] != '\0';
         mem_free(route->endpoint_cause);
@@ -165,6 +177,7 @@ static void sweep(struct failing_route **table, uint64_t tick, struct reports *r
                 (void)reports_publish(reports, route->key, ""); /* a removal always fits */
             }
             mem_free(route->endpoint_cause);
+            mem_free(route->latest.key);
             mem_free(route->backend);
             mem_free(route->key);
             mem_free(route);
@@ -212,6 +225,16 @@ void failures_tick(struct failing_route **table, const struct meter *meter, stru
     }
     json_decref(before);
     json_decref(now);
+}
+
+void failures_each(const struct failing_route *table,
+                   void (*visit)(void *arg, const struct route_failure *failure), void *arg)
+{
+    for (const struct failing_route *route = table; route != NULL; route = route->hh.next) {
+        if (!route->is_endpoint && route->latest.key != NULL) {
+            visit(arg, &route->latest);
+        }
+    }
 }
 
 void failures_outdate(struct failing_route *table, const json_t *changes)

@@ -69,6 +69,12 @@ struct series *series_use(struct series_table *table, const struct proxy_flow *f
     if (failed) {
         series->weight += flow->counts.values[FLOW_ERRORS] * ERROR_WEIGHT;
         series->failure = flow->failure;
+        if (series->failure_tick != tick) {
+            series->clients.count = 0;
+        }
+        for (size_t i = 0; i < flow->clients.count; i++) {
+            client_sample_add(&series->clients, flow->clients.hashes[i]);
+        }
         series->failure_tick = tick;
     }
     return series;

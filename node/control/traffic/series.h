@@ -28,6 +28,7 @@ struct series {
     uint64_t failure_tick;    /* 0: never */
     uint64_t success_wall_ms; /* an HTTP request has succeeded at this time or later; 0: none */
     struct flow_failure failure;
+    struct client_sample clients; /* that had failures in failure_tick */
     struct series_slot slots[];
 };
 

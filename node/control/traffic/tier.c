@@ -5,6 +5,7 @@
 
 #include "admin/server/job.h"
 #include "admin/server/show.h"
+#include "gossip/core/clock.h"
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
@@ -15,9 +16,14 @@
 #include "node/control/module/control.h"
 #include "node/control/module/module.h"
 #include "node/control/purge/purge_ops.h"
+#include "node/control/routing/cert_expiry.h"
+#include "node/control/routing/tls_watch.h"
 #include "node/control/status/status.h"
 #include "node/control/traffic/recent_failures.h"
+#include "node/control/traffic/refusals.h"
+#include "node/control/traffic/refused_handshakes.h"
 #include "node/control/traffic/series.h"
+#include "node/control/traffic/sick_endpoints.h"
 #include "node/control/traffic/traffic_int.h"
 #include "node/control/traffic/verdicts.h"
 #include "node/proxy/api/proxy_load.h"
@@ -84,6 +90,9 @@ struct tier {
     json_t *changes; /* of this tick, for failures_outdate */
     struct owner_health *health;
     struct verdicts *verdicts;
+    struct sick_endpoints *sick; /* NULL once the node stops */
+    struct refusing_route *refusing;
+    struct refused_handshakes *handshakes;
     struct jobs merges;
     size_t merge_count;
     json_t *backend_problems; /* the cache of status_backend_problems, for at most one tick */
@@ -102,6 +111,12 @@ static void on_flow(void *tier, const struct proxy_flow *flow)
     meter_add(((struct tier *)tier)->meter, flow);
     recent_failures_add_flow(((struct tier *)tier)->recent, flow);
     verdicts_note_flow(((struct tier *)tier)->verdicts, flow->key);
+    refusals_add(&((struct tier *)tier)->refusing, flow);
+}
+
+static void on_handshakes(void *tier, const struct proxy_handshakes *handshakes)
+{
+    refused_handshakes_add(((struct tier *)tier)->handshakes, handshakes);
 }
 
 static void on_failed(void *tier, const char *key, const struct failed_request *request)
@@ -121,7 +136,8 @@ static void on_dropped(void *tier, size_t tail, uint64_t count)
 
 static void collect(struct tier *tier)
 {
-    const struct proxy_flow_visitor visitor = {on_flow, on_request, on_dropped, tier, on_failed};
+    const struct proxy_flow_visitor visitor = {on_flow, on_request, on_dropped,
+                                               tier,    on_failed,  on_handshakes};
     proxy_collect_flows(tier->control->proxy, &visitor);
 }
 
@@ -158,6 +174,25 @@ static void tier_tick(void *self, struct control *control)
     failures_outdate(tier->failing, tier->changes);
     (void)json_object_clear(tier->changes);
     (void)json_object_clear(tier->backend_problems);
+}
+
+static void tier_problems(void *self, struct findings *findings)
+{
+    struct tier *tier = self;
+    struct routing *routing = tier->control->routing;
+    if (tier->control->proxy == NULL) {
+        return;
+    }
+    sick_endpoints_find(tier->sick, findings);
+    failures_each(tier->failing, failure_add_problem,
+                  &(struct failure_context){routing, tier->sick, findings});
+    refusals_find(&tier->refusing, findings);
+    refused_handshakes_find(tier->handshakes, findings);
+    if (!gossip_clock_is_unfit(tier->control->core)) {
+        int64_t now_s = (int64_t)(time_wall_ms() / 1000);
+        certs_find_problems(routing, now_s, findings);
+        tls_watch_find_problems(routing, now_s, findings);
+    }
 }
 
 static void tier_object_changed(void *self, const struct objects_change *change)
@@ -476,6 +511,8 @@ static int tier_new(struct control *control, struct err_info *err UNUSED)
     tier->recent = recent_failures_new(&tier->reports);
     tier->health = owner_health_new(control->routing, &tier->reports);
     tier->verdicts = verdicts_new(control->routing, &tier->reports);
+    tier->sick = sick_endpoints_new(control, tier->verdicts);
+    tier->handshakes = refused_handshakes_new(control);
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         rpc_register(control->net, queries[i].method, queries[i].serve, tier);
     }
@@ -483,9 +520,18 @@ static int tier_new(struct control *control, struct err_info *err UNUSED)
     return RC_OK;
 }
 
+static void tier_stop(void *self)
+{
+    struct tier *tier = self;
+    sick_endpoints_free(tier->sick);
+    tier->sick = NULL;
+}
+
 static void tier_free(void *self)
 {
     struct tier *tier = self;
+    refusals_free(&tier->refusing);
+    refused_handshakes_free(tier->handshakes);
     owner_health_free(tier->health);
     verdicts_free(tier->verdicts);
     recent_failures_free(tier->recent);
@@ -510,7 +556,9 @@ MODULE(tier) = {
     .fact_changed = tier_on_fact,
     .fact_topic = FACT_REPORTS,
     .tick = tier_tick,
+    .problems = tier_problems,
     .status = tier_status,
     .explain = tier_explain,
+    .stop = tier_stop,
     .free = tier_free,
 };

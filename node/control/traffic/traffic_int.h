@@ -30,6 +30,32 @@ void failures_tick(struct failing_route **table, const struct meter *meter,
                    struct reports *reports);
 void failures_free(struct failing_route **table);
 
+#define FAILURE_UNCHECKED_TEXT "requests pass uninspected, because the WAF gives no verdict"
+
+/* The failure of a route that this node reports. */
+struct route_failure {
+    char *key; /* of the flow with the most errors */
+    struct flow_failure failure;
+    unsigned percent;  /* of the route's requests */
+    bool is_unchecked; /* most of them did not fail, but bypassed the WAF */
+    struct client_sample clients;
+};
+
+void failures_each(const struct failing_route *table,
+                   void (*visit)(void *arg, const struct route_failure *failure), void *arg);
+
+struct findings;
+struct sick_endpoints;
+
+struct failure_context {
+    const struct routing *routing;
+    const struct sick_endpoints *sick;
+    struct findings *findings;
+};
+
+/* A visitor for failures_each, with a struct failure_context. */
+void failure_add_problem(void *arg, const struct route_failure *failure);
+
 /* What all nodes report of a Route, TcpRoute or Backend, as a new array of texts, or NULL. */
 json_t *failures_of(const struct reports *reports, const char *kind, const char *id);
 

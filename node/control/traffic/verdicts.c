@@ -37,7 +37,7 @@ struct tracked_endpoint {
 };
 
 struct verdicts {
-    const struct routing *routing;
+    struct routing *routing;
     struct reports *reports;
     json_t *backends; /* a set of those that the next tick examines */
     json_t *counts;   /* namespace -> how many of its endpoints are tracked */
@@ -52,7 +52,7 @@ struct finding {
     bool is_local;
 };
 
-struct verdicts *verdicts_new(const struct routing *routing, struct reports *reports)
+struct verdicts *verdicts_new(struct routing *routing, struct reports *reports)
 {
     struct verdicts *verdicts = mem_new(sizeof(*verdicts));
     *verdicts = (struct verdicts){routing, reports, json_object(), json_object(), NULL};
@@ -270,6 +270,18 @@ static bool update_report(const struct verdicts *verdicts, struct tracked_endpoi
     return !is_over;
 }
 
+bool verdicts_is_reported(const struct verdicts *verdicts, const char *id)
+{
+    const struct tracked_endpoint *tracked = NULL;
+    HASH_FIND_STR(verdicts->tracked, id, tracked);
+    return tracked != NULL && tracked->is_reported;
+}
+
+void verdicts_note_backend(struct verdicts *verdicts, const char *backend)
+{
+    (void)json_object_set_new_nocheck(verdicts->backends, backend, json_true());
+}
+
 void verdicts_note_flow(struct verdicts *verdicts, const char *flow_key)
 {
     const char *rest = flow_key != NULL ? flow_key + flow_key_prefix(flow_key, 2) : "";
@@ -296,6 +308,9 @@ void verdicts_tick(struct verdicts *verdicts)
                             tracked);
             (void)json_object_set_new(verdicts->backends, endpoint_backend_id(tracked->id, backend),
                                       json_true());
+            if (tracked->is_reported) {
+                routing_note_failure(verdicts->routing, backend);
+            }
         } else {
             (void)count_tracked(verdicts, tracked->id, -1);
             mem_free(tracked);

@@ -16,13 +16,19 @@ struct routing;
 struct verdicts;
 
 /* Both arguments must outlive the result. */
-struct verdicts *verdicts_new(const struct routing *routing, struct reports *reports);
+struct verdicts *verdicts_new(struct routing *routing, struct reports *reports);
 void verdicts_free(struct verdicts *verdicts);
 
 /* The next tick examines the Backend of this flow. */
 void verdicts_note_flow(struct verdicts *verdicts, const char *flow_key);
+/* The same for a Backend with a failed connect, which no flow may show: the Backends of
+ * subrequests have none, and a TCP connection counts late. */
+void verdicts_note_backend(struct verdicts *verdicts, const char *backend);
 /* Call once per second. It examines only Backends that have traffic or a report. */
 void verdicts_tick(struct verdicts *verdicts);
+
+/* Whether this node reports a lasting verdict on the endpoint. */
+bool verdicts_is_reported(const struct verdicts *verdicts, const char *id);
 
 /* The worst verdict that has lasted for some seconds on any node, or that of the health check. */
 struct proxy_verdict verdicts_lasting(const struct verdicts *verdicts,

@@ -1,5 +1,5 @@
 /*
- * Tells the control thread which backends with DNS names have an endpoint that cannot be reached.
+ * Tells the control thread which backends have an endpoint that cannot be reached.
  */
 #ifndef SKEIN_NODE_PROXY_API_PROXY_FAILURES_H
 #define SKEIN_NODE_PROXY_API_PROXY_FAILURES_H
@@ -7,7 +7,7 @@
 struct backend;
 struct proxy;
 
-/* Lists the backend for proxy_take_failures if its policy has_names. The caller keeps the backend
+/* Lists the backend for proxy_take_failures. The caller keeps the backend
  * alive during the call. Thread: the control thread, or a worker that is online. */
 void backend_report_failure(struct backend *backend);
 

@@ -7,7 +7,7 @@
 #ifndef SKEIN_NODE_PROXY_API_PROXY_FLOWS_H
 #define SKEIN_NODE_PROXY_API_PROXY_FLOWS_H
 
-#include "node/base/addr.h"
+#include "node/base/client_sample.h"
 #include "node/base/defs.h"
 
 struct backend;
@@ -62,6 +62,22 @@ struct proxy_flow {
     uint64_t first_wall_ms;       /* when the first request was counted */
     uint64_t failure_wall_ms;     /* of the latest failed HTTP request; 0: none */
     uint64_t requests_at_failure; /* FLOW_REQUESTS, including that request */
+    struct client_sample clients; /* of the failed requests */
+    uint32_t refused;             /* local 4xx responses, other than those of spec.respond */
+    struct flow_failure refusal;  /* the latest of those */
+};
+
+enum { PROXY_WATCHED_HOSTS_MAX = 64 };
+
+/* The full TLS handshakes of one configured host. */
+struct proxy_handshakes {
+    uint64_t id; /* of the host and its table; never 0 */
+    uint64_t table;
+    uint32_t alerts;              /* the client sent an alert */
+    uint32_t broken;              /* the client broke off otherwise */
+    uint32_t accepted;            /* counted only for a watched host, or after a refusal */
+    struct client_sample clients; /* that refused */
+    char server_name[256];        /* of one of the handshakes */
 };
 
 /* One failed HTTP request. The texts are printable ASCII, and empty if they are unknown. */
@@ -83,6 +99,7 @@ struct proxy_flow_visitor {
     void *ctx;
     /* `key` is that of the request's flow. */
     void (*failed)(void *ctx, const char *key, const struct failed_request *request);
+    void (*handshakes)(void *ctx, const struct proxy_handshakes *handshakes);
 };
 
 /* Takes time in proportion to the active flows, however many routes exist. Never blocks. */
@@ -101,6 +118,26 @@ bool backend_is_referenced(const struct backend *backend);
 
 /* Records the requests for a host on routes of a namespace ("": any). A NULL host ends the tail. */
 void proxy_set_tail(struct proxy *proxy, size_t tail, const char *host, const char *namespace_);
+
+/* Sets the ids of the hosts whose successful handshakes are counted. */
+void proxy_watch_handshakes(struct proxy *proxy, const uint64_t *ids, size_t count);
+
+/* What a failure is about. */
+enum flow_cause {
+    FLOW_CAUSE_ROUTE = 0,
+    FLOW_CAUSE_REQUEST, /* any client can provoke it on any route */
+    FLOW_CAUSE_NODE,
+    FLOW_CAUSE_SERVICE, /* for authentication, or the WAF */
+    FLOW_CAUSE_QUEUE,
+    FLOW_CAUSE_NO_ENDPOINT,
+    FLOW_CAUSE_CONNECT,
+    FLOW_CAUSE_TIMEOUT,
+    FLOW_CAUSE_ENDPOINT, /* its response */
+};
+enum flow_cause flow_failure_cause(const struct flow_failure *failure);
+
+/* The reason code of the access log. */
+const char *flow_reason_label(uint16_t reason);
 
 /* The upper bound of a bucket. The last bucket has none, and gives its lower bound. */
 double flow_bucket_ms(size_t bucket);

@@ -160,12 +160,11 @@ struct proxy_backend {
     uint16_t connect_failure_status;            /* 0: that of the reason */
     bool lenient_responses;                     /* see h1_tidy.h */
     bool sends_continue;                        /* the node responds to Expect: 100-continue */
-    bool has_names;                       /* an endpoint is a DNS name; see proxy_failures.h */
-    uint32_t idle_per_endpoint_max;       /* PROXY_POOL_DEFAULT: the default's */
-    uint32_t idle_ms;                     /* 0: learned */
-    uint32_t requests_per_connection_max; /* 0: no limit */
-    struct port_span client_ports;        /* see client_port.h; all zero: off */
-    struct tls_target *tls;               /* endpoints speak TLS, like this; NULL: they do not */
+    uint32_t idle_per_endpoint_max;             /* PROXY_POOL_DEFAULT: the default's */
+    uint32_t idle_ms;                           /* 0: learned */
+    uint32_t requests_per_connection_max;       /* 0: no limit */
+    struct port_span client_ports;              /* see client_port.h; all zero: off */
+    struct tls_target *tls; /* endpoints speak TLS, like this; NULL: they do not */
 };
 
 #endif

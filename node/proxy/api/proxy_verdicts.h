@@ -45,6 +45,23 @@ bool backend_verdict(const struct backend *backend, const struct addr *addr,
 /* Whether any endpoint has a symptom, or a verdict from VERDICT_AVOIDED to VERDICT_PANIC. */
 bool backend_has_trouble(const struct backend *backend);
 
+/* Why the latest connect to an endpoint failed. */
+enum connect_fault {
+    CONNECT_FAULT_NONE = 0,
+    CONNECT_FAULT_OTHER,
+    CONNECT_FAULT_REFUSED,
+    CONNECT_FAULT_TIMEOUT,
+    CONNECT_FAULT_TLS, /* from here on, the TCP connection was made */
+    CONNECT_FAULT_CERTIFICATE,
+    CONNECT_FAULT_CONFIRMED = 0x80, /* only in struct endpoint: a flag that the fault lasts */
+};
+
+/* A fault lasts until a connect succeeds, but at most a minute unless it is confirmed. */
+enum connect_fault backend_connect_fault(const struct backend *backend, const struct addr *addr);
+/* Makes the fault last, or ends it. Only verdict_report reads that. Returns whether it lasts. */
+bool backend_confirm_connect_fault(const struct backend *backend, const struct addr *addr,
+                                   bool lasts);
+
 /* The value of the metric's label, such as "connect_failed". */
 const char *verdict_reason_name(enum verdict_reason reason);
 

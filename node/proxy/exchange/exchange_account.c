@@ -78,6 +78,7 @@ void exchange_note_needs_tls(struct exchange *exchange)
     struct recorder_table *table = recorder_open(&exchange->worker->recorder);
     struct proxy_flow *flow = recorder_flow(table, &source);
     flow->counts.values[FLOW_NEEDS_TLS]++;
+    client_sample_add(&flow->clients, client_hash(&exchange->client_addr));
     flow->failure = (struct flow_failure){.status = 400, .tls_hint = TLS_HINT_EXPECTS_TLS};
     recorder_close(&exchange->worker->recorder, table);
 }
@@ -112,7 +113,13 @@ static __attribute__((noinline)) struct proxy_flow *select_flow(const struct exc
                                           status != 401 && status != 403 && status != 429 &&
                                           exchange->reason != REASON_DENIED_METHOD &&
                                           exchange->reason != REASON_FIXED_RESPONSE;
+    if (status / 100 == 4 && exchange->endpoint == NULL && exchange->reason != REASON_NONE &&
+        exchange->reason != REASON_FIXED_RESPONSE && exchange->reason != REASON_INTERCEPTED) {
+        flow->refused++;
+        flow->refusal = (struct flow_failure){(uint16_t)exchange->reason, (uint16_t)status, 0, 0};
+    }
     if (source.failed && exchange->reason != REASON_FIXED_RESPONSE) {
+        client_sample_add(&flow->clients, client_hash(&exchange->client_addr));
         /* An intercepted response is the endpoint's error like any other. */
         enum reason reason =
             exchange->reason == REASON_INTERCEPTED ? REASON_NONE : exchange->reason;

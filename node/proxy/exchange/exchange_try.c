@@ -513,7 +513,8 @@ void exchange_upstream_lost(struct exchange *exchange, enum lost lost, int error
                     (!any_byte || lost == LOST_GARBLED || !exchange->forwarded) &&
                     !exchange->response_begun && (exchange->idempotent || unprocessed);
     const struct attempt_context context = context_of(exchange, endpoint);
-    access_note(exchange, ACCESS_ITEM_ENDPOINT, endpoint->text, strlen(endpoint->text));
+    access_note(exchange, ACCESS_ITEM_ENDPOINT, endpoint_text(endpoint),
+                strlen(endpoint_text(endpoint)));
     spans_end_attempt(exchange, endpoint, 0, attempt_reason(lost));
     if (unharmed && !any_byte &&
         attempt_repeat(&exchange->attempt, &context, lost, exchange->reused)) {

@@ -10,6 +10,8 @@
 #include "node/proxy/worker/proxy_int.h"
 #include "node/tls/tls_variables.h"
 
+#include <stdio.h>
+
 struct client_tls *tls_client_new(struct worker *worker, struct acceptor *acceptor,
                                   struct tls_engine *engine, const struct tls_policy *policy,
                                   const char *server_name)
@@ -33,6 +35,36 @@ static void end_handshake(struct worker *worker, struct client_tls *tls, enum st
     stat_add(&worker->stats, stat, 1);
 }
 
+/* Counts a full handshake for its host. Names without a route do not count, since anyone can send
+ * them. `refuser` is NULL for a success. */
+static void record_handshake(struct worker *worker, const struct acceptor *acceptor,
+                             const char *name, const struct addr *refuser, bool is_alert)
+{
+    struct recorder *recorder = &worker->recorder;
+    struct recorder_table *table = recorder_open(recorder);
+    const struct host *host = NULL;
+    if (name[0] != '\0' && (refuser != NULL || table->used.handshakes != 0 ||
+                            atomic_load(&recorder->watched_count) != 0)) {
+        worker_online(worker);
+        host = hosts_find_tls(&worker->catalog->hosts, acceptor->table, name);
+    }
+    struct proxy_handshakes *counts = NULL;
+    if (host != NULL && host->tls != NULL) {
+        uint64_t id = (recorder_hash(host->name, host->name_len) + acceptor->table) | 1;
+        counts = recorder_handshakes(recorder, table, id, refuser != NULL);
+    }
+    if (counts != NULL && refuser == NULL) {
+        counts->accepted++;
+    } else if (counts != NULL) {
+        counts->table = acceptor->table;
+        counts->alerts += is_alert;
+        counts->broken += !is_alert;
+        client_sample_add(&counts->clients, client_hash(refuser));
+        (void)snprintf(counts->server_name, sizeof(counts->server_name), "%s", name);
+    }
+    recorder_close(recorder, table);
+}
+
 bool tls_client_opened(struct worker *worker, struct acceptor *acceptor, struct client_tls *tls)
 {
     struct tls_facts facts;
@@ -40,6 +72,9 @@ bool tls_client_opened(struct worker *worker, struct acceptor *acceptor, struct 
     tls->took_ns = uv_hrtime() - tls->start_ns;
     end_handshake(worker, tls, facts.resumed ? STAT_TLS_RESUMED : STAT_TLS_FULL);
     shake_done(acceptor, facts.version, facts.resumed, tls->took_ns);
+    if (!facts.resumed) {
+        record_handshake(worker, acceptor, tls->server_name, NULL, false);
+    }
     return facts.h2;
 }
 
@@ -64,6 +99,10 @@ void tls_client_failed(struct worker *worker, struct acceptor *acceptor, const s
     }
     end_handshake(worker, tls, STAT_TLS_FAILED);
     shake_failed(worker, &end);
+    if (end.failure == SHAKE_ALERT || end.failure == SHAKE_CLOSED ||
+        end.failure == SHAKE_PROTOCOL) {
+        record_handshake(worker, acceptor, tls->server_name, client, end.failure == SHAKE_ALERT);
+    }
 }
 
 bool tls_client_is_allowed(struct worker *worker, const struct client_tls *tls,

@@ -161,7 +161,8 @@ static struct template_value exchange_value(const struct exchange *exchange,
     case TEMPLATE_BACKEND:
         return exchange->backend != NULL ? half(exchange->backend->name, false) : value_of("", 0);
     case TEMPLATE_ENDPOINT:
-        return exchange->endpoint != NULL ? text_value(exchange->endpoint->text) : value_of("", 0);
+        return exchange->endpoint != NULL ? text_value(endpoint_text(exchange->endpoint))
+                                          : value_of("", 0);
     case TEMPLATE_NODE:
         return text_value(exchange->worker->node_name);
     case TEMPLATE_SCHEME:

@@ -402,6 +402,7 @@ static void record_unchecked(const struct exchange *exchange)
     struct proxy_flow *flow =
         recorder_flow(table, &(struct flow_source){.route = exchange->rule->route, .failed = true});
     flow->counts.values[FLOW_UNCHECKED]++;
+    client_sample_add(&flow->clients, client_hash(&exchange->client_addr));
     if (flow->failure.reason == REASON_NONE) {
         flow->failure.reason = REASON_WAF_UNAVAILABLE;
     }

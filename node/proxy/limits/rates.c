@@ -105,10 +105,10 @@ void proxy_slots_metrics(const struct proxy *proxy, struct buf *out)
     for (const struct shared_entry *entry = slots != NULL ? slots->entries : NULL; entry != NULL;
          entry = entry->hh.next) {
         if (entry->endpoint != NULL && series_limit_take(&limit, entry->backend->name, 1)) {
-            text_sample(
-                out, metric,
-                TEXT_LABELS("backend", entry->backend->name, "endpoint", entry->endpoint->text),
-                entry->allowed);
+            text_sample(out, metric,
+                        TEXT_LABELS("backend", entry->backend->name, "endpoint",
+                                    endpoint_text(entry->endpoint)),
+                        entry->allowed);
         }
     }
     tenant_tally_clear(&limit.held);

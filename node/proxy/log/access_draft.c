@@ -474,7 +474,7 @@ void access_end(struct exchange *exchange, uint64_t end_ns)
              exchange->backend != NULL ? exchange->backend->name : NULL);
     if (exchange->endpoint != NULL) { /* else the draft names the last one that failed, if any */
         forget_item(exchange, ACCESS_ITEM_ENDPOINT);
-        put_name(exchange, ACCESS_ITEM_ENDPOINT, exchange->endpoint->text);
+        put_name(exchange, ACCESS_ITEM_ENDPOINT, endpoint_text(exchange->endpoint));
     }
     struct access_items items = items_of(exchange, DRAFT_LAST);
     /* Every route that takes a token or key names a header for it. */

@@ -5,6 +5,7 @@
 
 #include "node/base/log.h"
 #include "node/proxy/api/proxy_failures.h"
+#include "node/proxy/api/proxy_verdicts.h"
 #include "node/proxy/route/balance.h"
 #include "node/proxy/route/hold.h"
 
@@ -92,8 +93,22 @@ static void log_shortage(const struct attempt_context *context, int error)
     if (text != NULL && log_limit_pass(&limit, 1, &suppressed)) {
         log_warn("this node cannot open a connection to an endpoint",
                  "backend=%s endpoint=%s reason=\"%s\" more=%u", context->backend->name,
-                 context->endpoint->text, text, suppressed);
+                 endpoint_text(context->endpoint), text, suppressed);
     }
+}
+
+static enum connect_fault connect_fault_of(const struct attempt_failure *failure)
+{
+    if (failure->lost == LOST_TLS) {
+        return CONNECT_FAULT_TLS;
+    }
+    if (failure->lost == LOST_CERTIFICATE) {
+        return CONNECT_FAULT_CERTIFICATE;
+    }
+    if (failure->lost == LOST_CONNECT_TIMEOUT) {
+        return CONNECT_FAULT_TIMEOUT;
+    }
+    return failure->error == ECONNREFUSED ? CONNECT_FAULT_REFUSED : CONNECT_FAULT_OTHER;
 }
 
 static void record(const struct attempt_context *context, const struct attempt_failure *failure)
@@ -113,6 +128,8 @@ static void record(const struct attempt_context *context, const struct attempt_f
         }
         if (connecting) {
             endpoint_connect_failed(context->endpoint, context->now_ms);
+            atomic_store_explicit(&context->endpoint->connect_fault,
+                                  (uint8_t)connect_fault_of(failure), memory_order_relaxed);
             backend_report_failure(context->backend);
         }
     }

@@ -98,8 +98,7 @@ void backend_put(struct backend *backend)
 
 void backend_report_failure(struct backend *backend)
 {
-    if (!backend_endpoints(backend)->policy.has_names || atomic_load(&backend->is_reported) ||
-        atomic_exchange(&backend->is_reported, true)) {
+    if (atomic_load(&backend->is_reported) || atomic_exchange(&backend->is_reported, true)) {
         return;
     }
     backend_ref(backend);

@@ -542,7 +542,7 @@ static void put_endpoints(const struct backend *backend, enum endpoint_part part
     for (uint32_t i = 0; i < endpoint_count(backend); i++) {
         buf_reset(label);
         text_label(label, "backend", backend->name);
-        text_label(label, "endpoint", set->entries[i].endpoint->text);
+        text_label(label, "endpoint", endpoint_text(set->entries[i].endpoint));
         if (part == ENDPOINT_VERDICT) {
             enum verdict_reason reason =
                 verdict_report(set, &set->entries[i], time_mono_ms()).reason;

@@ -6,6 +6,7 @@
 #include "node/base/byte_order.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/proxy/api/proxy_verdicts.h"
 #include "node/proxy/limits/shared_slots.h"
 
 /* Family, address and port; scopes are of one machine. IPv6 counts whole. */
@@ -23,10 +24,12 @@ static uint64_t identity_of(const struct addr *addr)
 
 struct endpoint *endpoint_new(const struct addr *addr, size_t slot_count)
 {
-    struct endpoint *endpoint =
-        mem_lines(offsetof(struct endpoint, slots) + slot_count * sizeof(endpoint->slots[0]));
+    char text[ADDR_TEXT_MAX];
+    size_t text_size = strlen(addr_format(addr, text)) + 1;
+    size_t size = offsetof(struct endpoint, slots) + slot_count * sizeof(void *);
+    struct endpoint *endpoint = mem_lines(size + text_size);
     endpoint->addr = *addr;
-    (void)addr_format(addr, endpoint->text);
+    memcpy((char *)endpoint + size, text, text_size);
     endpoint->identity = identity_of(addr);
     refcnt_init(&endpoint->refs);
     endpoint->slot_count = (uint32_t)slot_count;
@@ -124,7 +127,7 @@ void endpoint_connect_failed(struct endpoint *endpoint, uint64_t now_ms)
     (void)atomic_fetch_add_explicit(&endpoint->connect_failures, 1, memory_order_relaxed);
     atomic_store_explicit(&endpoint->skip_until_ms, now_ms + ENDPOINT_SKIP_MS,
                           memory_order_relaxed);
-    atomic_store_explicit(&endpoint->is_unreached, true, memory_order_relaxed);
+    atomic_store_explicit(&endpoint->connect_fault, CONNECT_FAULT_OTHER, memory_order_relaxed);
     set_flag(endpoint, ENDPOINT_SKIPPED);
 }
 
@@ -135,8 +138,8 @@ void endpoint_end_skip(struct endpoint *endpoint)
 
 void endpoint_connected(struct endpoint *endpoint)
 {
-    if (atomic_load_explicit(&endpoint->is_unreached, memory_order_relaxed)) {
-        atomic_store_explicit(&endpoint->is_unreached, false, memory_order_relaxed);
+    if (atomic_load_explicit(&endpoint->connect_fault, memory_order_relaxed) != 0) {
+        atomic_store_explicit(&endpoint->connect_fault, CONNECT_FAULT_NONE, memory_order_relaxed);
     }
     endpoint_end_skip(endpoint);
 }

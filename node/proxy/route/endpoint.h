@@ -112,15 +112,14 @@ struct endpoint {
 
     _Alignas(CACHE_LINE) struct addr addr;
     uint32_t slot_count;
-    char text[ADDR_TEXT_MAX];
     struct endpoint_faults faults;
     _Atomic uint64_t connect_failures;
     _Atomic uint64_t ejected_until_ms;
     _Atomic uint64_t ramp_from_ms;
     _Atomic bool gone;
-    _Atomic bool is_unreached; /* its latest connect failed */
-    _Atomic bool is_pending;   /* ENDPOINT_DOWN is no verdict, but comes from startDown */
-    _Atomic uint8_t locality;  /* enum proxy_locality */
+    _Atomic uint8_t connect_fault; /* enum connect_fault */
+    _Atomic bool is_pending;       /* ENDPOINT_DOWN is no verdict, but comes from startDown */
+    _Atomic uint8_t locality;      /* enum proxy_locality */
     /* As the backend says; written by the control thread. */
     _Atomic uint32_t idle_max;     /* PROXY_POOL_DEFAULT: the default's */
     _Atomic uint32_t idle_ms;      /* 0: learned */
@@ -132,6 +131,13 @@ struct endpoint {
     _Atomic(struct outcomes *) outcomes;     /* see outcomes.h */
     _Atomic(struct endpoint_slot *) slots[]; /* by worker; see endpoint_slot */
 };
+
+/* The address as text, which follows the slots. */
+static inline const char *endpoint_text(const struct endpoint *endpoint)
+{
+    return (const char *)endpoint + offsetof(struct endpoint, slots) +
+           endpoint->slot_count * sizeof(void *);
+}
 
 /* One reference, the caller's. */
 struct endpoint *endpoint_new(const struct addr *addr, size_t slot_count);

@@ -20,6 +20,7 @@ enum {
     PEER_REQUESTS_MIN = 8,
     FAILURE_SHOWN_MS = 5000,
     CONNECT_FAILURE_SHOWN_MS = 30000,
+    TLS_FAILURE_SHOWN_MS = 60000, /* no probe confirms it, and it rarely ends by itself */
 };
 
 /* ---- for requests ---- */
@@ -184,11 +185,37 @@ static enum verdict_symptom failure_symptom(const struct endpoint *endpoint)
 }
 
 /* The skip after a failed connect lasts a second, but only a success shows that it is over. */
-static bool still_fails_to_connect(const struct endpoint *endpoint, uint64_t now_ms)
+static enum connect_fault connect_fault_of(const struct endpoint *endpoint, uint64_t now_ms)
 {
+    uint8_t state = LOAD(endpoint->connect_fault);
+    enum connect_fault fault = (enum connect_fault)(state & ~CONNECT_FAULT_CONFIRMED);
     uint64_t failed_ms = endpoint_connect_failed_ms(endpoint);
-    return failed_ms != 0 && now_ms < failed_ms + CONNECT_FAILURE_SHOWN_MS &&
-           LOAD(endpoint->is_unreached) && endpoint_good_ms(endpoint) <= failed_ms;
+    uint64_t shown_ms =
+        fault >= CONNECT_FAULT_TLS ? TLS_FAILURE_SHOWN_MS : CONNECT_FAILURE_SHOWN_MS;
+    bool lasts = state != fault || now_ms < failed_ms + shown_ms;
+    return fault != CONNECT_FAULT_NONE && lasts && endpoint_good_ms(endpoint) <= failed_ms
+               ? fault
+               : CONNECT_FAULT_NONE;
+}
+
+enum connect_fault backend_connect_fault(const struct backend *backend, const struct addr *addr)
+{
+    const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
+    return entry != NULL ? connect_fault_of(entry->endpoint, time_mono_ms()) : CONNECT_FAULT_NONE;
+}
+
+bool backend_confirm_connect_fault(const struct backend *backend, const struct addr *addr,
+                                   bool lasts)
+{
+    const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
+    uint8_t state = entry != NULL ? LOAD(entry->endpoint->connect_fault) : 0;
+    if (state == CONNECT_FAULT_NONE || (state & ~CONNECT_FAULT_CONFIRMED) >= CONNECT_FAULT_TLS) {
+        return false;
+    }
+    uint8_t next = lasts ? state | CONNECT_FAULT_CONFIRMED : CONNECT_FAULT_NONE;
+    /* If a worker has written meanwhile, its result is the newer one. */
+    (void)atomic_compare_exchange_strong(&entry->endpoint->connect_fault, &state, next);
+    return lasts;
 }
 
 struct proxy_verdict verdict_report(const struct endpoint_set *set, const struct set_entry *entry,
@@ -205,7 +232,7 @@ struct proxy_verdict verdict_report(const struct endpoint_set *set, const struct
             symptom = is_silent ? SYMPTOM_HANGS : SYMPTOM_SLOW;
         }
     }
-    if (still_fails_to_connect(endpoint, now_ms)) {
+    if (connect_fault_of(endpoint, now_ms) != CONNECT_FAULT_NONE) {
         reasons |= VERDICT_BIT(CONNECT_FAILED);
     }
     if (entry->standby && set->backend->available != 0 && endpoint_load(endpoint) == 0) {

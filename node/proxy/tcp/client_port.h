@@ -36,7 +36,7 @@ static inline const char *endpoint_text_with_port(const struct endpoint *endpoin
         return NULL;
     }
     if (port == addr_port(&endpoint->addr)) {
-        return endpoint->text;
+        return endpoint_text(endpoint);
     }
     struct addr addr = endpoint->addr;
     addr_set_port(&addr, port);

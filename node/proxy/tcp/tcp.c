@@ -36,6 +36,7 @@ static void count_traffic(struct tcp *tcp)
         .endpoint = tcp->endpoint,
         .endpoint_port = tcp->endpoint_port,
         .attempt = &tcp->attempt,
+        .client = &tcp->peer,
         .bytes_in = in,
         .bytes_out = out,
     };

@@ -47,6 +47,9 @@ static void record_flow(struct worker *worker, const struct tcp_rule *rule,
     flow->counts.values[FLOW_BYTES_OUT] += traffic->bytes_out;
     if (source.failed) {
         flow->counts.values[FLOW_ERRORS]++;
+        if (traffic->client != NULL) {
+            client_sample_add(&flow->clients, client_hash(traffic->client));
+        }
         bool is_of_tls = traffic->failure == REASON_ENDPOINT_TLS ||
                          traffic->failure == REASON_ENDPOINT_CERTIFICATE;
         flow->failure =

@@ -17,6 +17,7 @@ struct stream_traffic {
     struct backend *backend;   /* may be NULL */
     struct endpoint *endpoint; /* may be NULL */
     const struct attempt *attempt;
+    const struct addr *client; /* NULL for UDP, where anyone can forge it */
     uint64_t bytes_in;
     uint64_t bytes_out;
 };

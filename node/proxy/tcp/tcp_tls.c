@@ -60,7 +60,7 @@ static void note_failure(struct tcp *tcp, enum stat_id reason, const char *why)
     if (log_limit_pass(&worker->upstream_tls_log, LOG_BURST, &left_out)) {
         log_warn("TLS with an endpoint failed",
                  "route=%s backend=%s endpoint=%s reason=\"%s\" more=%u", tcp->rule->route->name,
-                 tcp->backend->name, tcp->endpoint->text, why, left_out);
+                 tcp->backend->name, endpoint_text(tcp->endpoint), why, left_out);
     }
 }
 

@@ -309,7 +309,7 @@ static void export_attempt(struct exchange *exchange, const struct endpoint *end
     struct access_text texts[SPAN_TEXTS] = {
         [SPAN_TEXT_METHOD] = draft->texts[SPAN_TEXT_METHOD],
         [SPAN_TEXT_STATE] = draft->texts[SPAN_TEXT_STATE],
-        [SPAN_TEXT_PEER] = name_of(endpoint->text),
+        [SPAN_TEXT_PEER] = name_of(endpoint_text(endpoint)),
         [SPAN_TEXT_NAME] = name_of(exchange->forwarded ? "" : exchange->backend->name),
         [SPAN_TEXT_TARGET] = draft->out_path != NULL
                                  ? without_query(draft->out_path->bytes, draft->out_path->end)

@@ -75,7 +75,8 @@ static bool upstream_secure(struct upstream *up, struct tls_target *target, bool
     count_failure(worker, STAT_UTLS_INTERNAL);
     if (log_limit_pass(&worker->upstream_tls_log, LOG_BURST, &left_out)) {
         log_error("no TLS connection to an endpoint can be made",
-                  "endpoint=%s reason=\"%s\" more=%u", up->endpoint->text, err.text, left_out);
+                  "endpoint=%s reason=\"%s\" more=%u", endpoint_text(up->endpoint), err.text,
+                  left_out);
     }
     return false;
 }
@@ -106,8 +107,8 @@ void upstream_tls_failed(struct upstream *up, struct exchange *exchange, enum st
     if (log_limit_pass(&worker->upstream_tls_log, LOG_BURST, &left_out)) {
         log_warn("TLS with an endpoint failed",
                  "route=%s backend=%s endpoint=%s reason=\"%s\" more=%u",
-                 exchange->rule->route->name, exchange->backend->name, up->endpoint->text, why,
-                 left_out);
+                 exchange->rule->route->name, exchange->backend->name, endpoint_text(up->endpoint),
+                 why, left_out);
     }
 }
 

@@ -91,6 +91,29 @@ void flow_source_endpoint(struct flow_source *source, const struct endpoint *end
     }
 }
 
+struct proxy_handshakes *recorder_handshakes(const struct recorder *recorder,
+                                             struct recorder_table *table, uint64_t id,
+                                             bool is_refusal)
+{
+    for (size_t i = 0; i < table->used.handshakes; i++) {
+        if (table->handshakes[i].id == id) {
+            return &table->handshakes[i];
+        }
+    }
+    size_t room = is_refusal ? RECORDER_HANDSHAKES - PROXY_WATCHED_HOSTS_MAX : 0;
+    for (size_t i = atomic_load(&recorder->watched_count); i-- > 0;) {
+        if (atomic_load(&recorder->watched_hosts[i]) == id) {
+            room = RECORDER_HANDSHAKES;
+        }
+    }
+    if (table->used.handshakes >= room) {
+        return NULL;
+    }
+    struct proxy_handshakes *counts = &table->handshakes[table->used.handshakes++];
+    *counts = (struct proxy_handshakes){.id = id};
+    return counts;
+}
+
 uint64_t recorder_hash(const char *text, size_t len)
 {
     return len != 0 ? hash_sip64(0, 0, text, len) : 0;

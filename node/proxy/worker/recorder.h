@@ -19,6 +19,7 @@ enum {
     RECORDER_TAIL_BYTES = 64 << 10,
     RECORDER_FAILURES = 512,
     RECORDER_FLOW_FAILURES = 10, /* so that one failing route leaves room for others */
+    RECORDER_HANDSHAKES = 2 * PROXY_WATCHED_HOSTS_MAX,
 };
 
 struct recorder_entry {
@@ -33,6 +34,7 @@ struct recorder_table {
         size_t entries;
         size_t key_bytes;
         size_t failures;
+        size_t handshakes;
         size_t tail_bytes[PROXY_TAILS_MAX];
         uint64_t tail_drops[PROXY_TAILS_MAX];
         struct proxy_flow overflow;
@@ -45,6 +47,7 @@ struct recorder_table {
         const char *key;
         struct failed_request request;
     } failures[RECORDER_FAILURES];
+    struct proxy_handshakes handshakes[RECORDER_HANDSHAKES];
 };
 
 struct recorder {
@@ -53,6 +56,8 @@ struct recorder {
     struct recorder_table *spare;                      /* belongs to the control thread */
     _Atomic uint64_t tail_hosts[PROXY_TAILS_MAX];      /* recorder_hash of each */
     _Atomic uint64_t tail_namespaces[PROXY_TAILS_MAX]; /* likewise; 0: any */
+    _Atomic uint32_t watched_count;
+    _Atomic uint64_t watched_hosts[PROXY_WATCHED_HOSTS_MAX]; /* see proxy_watch_handshakes */
 };
 
 /* Any pointer may be NULL. */
@@ -102,6 +107,12 @@ struct proxy_flow *recorder_flow(struct recorder_table *table, const struct flow
 /* Sets the endpoint of a source: the one in use, or else the last one that failed. */
 void flow_source_endpoint(struct flow_source *source, const struct endpoint *endpoint,
                           const struct attempt *attempt);
+
+/* Finds the counts of a host. It adds them for a watched host, and with `is_refusal` for any host
+ * while there is room. Otherwise it returns NULL. */
+struct proxy_handshakes *recorder_handshakes(const struct recorder *recorder,
+                                             struct recorder_table *table, uint64_t id,
+                                             bool is_refusal);
 
 static inline bool recorder_is_tailing(const struct recorder *recorder)
 {

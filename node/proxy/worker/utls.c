@@ -180,7 +180,8 @@ void utls_log_allowance(const char *backend, const struct endpoint *endpoint, en
     uint32_t suppressed = 0;
     if (hint != TLS_HINT_NONE && log_limit_pass(&limit, 1, &suppressed)) {
         log_warn("an endpoint needs a TLS option",
-                 "backend=%s endpoint=%s reason=\"it %s; %s\" more=%u", backend, endpoint->text,
-                 tls_hint_symptom(hint), tls_hint_remedy(hint), suppressed);
+                 "backend=%s endpoint=%s reason=\"it %s; %s\" more=%u", backend,
+                 endpoint_text(endpoint), tls_hint_symptom(hint), tls_hint_remedy(hint),
+                 suppressed);
     }
 }

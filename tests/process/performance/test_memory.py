@@ -13,7 +13,7 @@ from support.wait import until
 from support.x509 import issue
 
 ROUTES = sized(1500, 4000)
-ROUTE_BYTES_MAX = 6150  # with a Backend, two endpoints and eight workers
+ROUTE_BYTES_MAX = 6000  # with a Backend, two endpoints and eight workers
 HEIR_BYTES_MAX = 12000  # for a route that inherits more than 100 KB
 BATCH = 100
 CONNECTIONS = 800

@@ -13,7 +13,7 @@ static void on_gone(void *ctx, struct endpoint *endpoint)
 {
     (void)ctx;
     size_t len = strlen(gone);
-    (void)snprintf(gone + len, sizeof(gone) - len, "%s ", endpoint->text);
+    (void)snprintf(gone + len, sizeof(gone) - len, "%s ", endpoint_text(endpoint));
 }
 
 static int setup(void **state)

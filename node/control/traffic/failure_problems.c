@@ -1,0 +1,108 @@
+/*
+ * Turns a failing route into a problem about its cause: an endpoint, a Backend or the route itself.
+ */
+#include "node/control/routing/routing_grants.h"
+#include "node/control/routing/routing_int.h"
+#include "node/control/status/status.h"
+#include "node/control/traffic/sick_endpoints.h"
+#include "node/control/traffic/traffic_int.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { SENT_PERCENT_MIN = 25 };
+
+struct failure_parts {
+    char key[FLOW_KEY_MAX];
+    const char *route, *kind, *backend, *address;
+};
+
+static void split_key(const char *key, struct failure_parts *parts)
+{
+    char *rest = parts->key;
+    (void)snprintf(parts->key, sizeof(parts->key), "%s", key);
+    parts->route = strsep(&rest, "\t");
+    parts->kind = strsep(&rest, "\t");
+    parts->backend = strsep(&rest, "\t");
+    parts->address = rest;
+}
+
+static bool is_sick(void *sick, const char *backend)
+{
+    return sick_endpoints_in(sick, backend);
+}
+
+/* Whether another problem names the cause. */
+static bool is_explained(const struct failure_context *context, const struct failure_parts *parts,
+                         enum flow_cause cause)
+{
+    if (cause == FLOW_CAUSE_NO_ENDPOINT) {
+        return sick_endpoints_in(context->sick, parts->backend);
+    }
+    if (cause == FLOW_CAUSE_SERVICE) {
+        return status_any_backend(context->routing, kind_by_name(parts->kind), parts->route,
+                                  is_sick, unconst(context->sick));
+    }
+    return cause == FLOW_CAUSE_NODE || (cause == FLOW_CAUSE_CONNECT && parts->address[0] != '\0');
+}
+
+/* Many routes may share the cause, so the subject is the Backend or its endpoint if that is known.
+ */
+static void choose_subject(const struct failure_context *context, const struct failure_parts *parts,
+                           enum flow_cause cause, char storage[OBJECT_ID_MAX + 1],
+                           struct problem_finding *finding)
+{
+    const struct pool *pool = pool_named(context->routing, parts->backend);
+    if (pool == NULL || pool_backend_id(pool) != pool->name ||
+        strncmp(pool->name, parts->route, strcspn(parts->route, "/") + 1) != 0 ||
+        (cause != FLOW_CAUSE_ENDPOINT && cause != FLOW_CAUSE_TIMEOUT &&
+         cause != FLOW_CAUSE_NO_ENDPOINT && cause != FLOW_CAUSE_QUEUE)) {
+        return;
+    }
+    const char *endpoint = sick_endpoint_at(context->sick, pool->name, parts->address);
+    if (endpoint == NULL && parts->address[0] != '\0' && pool->endpoint_count == 1 &&
+        pool->nodes != NULL) {
+        endpoint = status_endpoint_subject(pool->nodes->id, storage);
+    }
+    finding->kind = "Backend";
+    finding->subject = pool->name;
+    if (endpoint != NULL) {
+        finding->code =
+            cause == FLOW_CAUSE_TIMEOUT ? PROBLEM_EndpointHanging : PROBLEM_EndpointFailing;
+        finding->kind = "Endpoint";
+        finding->subject = endpoint;
+        finding->backend = strchr(pool->name, '/') + 1;
+    }
+}
+
+void failure_add_problem(void *arg, const struct route_failure *failure)
+{
+    const struct failure_context *context = arg;
+    struct failure_parts parts;
+    split_key(failure->key, &parts);
+    enum flow_cause cause =
+        failure->is_unchecked ? FLOW_CAUSE_SERVICE : flow_failure_cause(&failure->failure);
+    if (is_explained(context, &parts, cause)) {
+        return;
+    }
+    struct problem_finding finding = {.code = PROBLEM_TrafficFailing,
+                                      .kind = parts.kind,
+                                      .subject = parts.route,
+                                      .severity = SEVERITY_NOTICE};
+    if (cause != FLOW_CAUSE_REQUEST && failure->percent >= SENT_PERCENT_MIN) {
+        bool is_outage = failure->percent >= 100 && !failure->is_unchecked;
+        finding.severity = is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING;
+        finding.clients = &failure->clients;
+    }
+    if (failure->is_unchecked) {
+        finding.code = PROBLEM_WafBypassed;
+        findings_add(context->findings, &finding, FAILURE_UNCHECKED_TEXT);
+        return;
+    }
+    char subject[OBJECT_ID_MAX + 1], text[FINDING_MESSAGE_MAX];
+    choose_subject(context, &parts, cause, subject, &finding);
+    flow_failure_text(&failure->failure, parts.address, text, sizeof(text));
+    findings_add(context->findings, &finding, "%s traffic of %s %s is failing: %s",
+                 failure->percent >= 100 ? "all" : "some", parts.kind, strchr(parts.route, '/') + 1,
+                 text);
+}

@@ -1,0 +1,305 @@
+/*
+ * The problems of endpoints and Backends; see the header.
+ */
+#include "node/control/traffic/sick_endpoints.h"
+
+#include "gossip/core/row.h"
+#include "node/base/timesrc.h"
+#include "node/control/module/control.h"
+#include "node/control/routing/routing_int.h"
+#include "node/control/status/status.h"
+#include "node/control/traffic/reconnects.h"
+#include "node/control/traffic/verdicts.h"
+#include "proto/codec/json_path.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    VISITS_PER_TICK = 16384, /* of endpoints; a Backend is never split */
+    SICK_VISITS = 32,        /* what a sick endpoint counts as */
+    NAMED_MAX = 3,           /* a Backend with more sick endpoints has one problem for them */
+    LISTED_MAX = 16,
+    ROUTES_READ_MAX = 16,
+    STARTING_MS = 5 * 60 * 1000,
+    TICK_MS = 1000,
+};
+
+struct sick_endpoints {
+    struct routing *routing;
+    struct verdicts *verdicts;
+    struct reconnects *reconnects;
+    json_t *found;    /* Backend -> IP address and port -> subject */
+    uint32_t hold_ms; /* the time in which each Backend has a turn; 0: each has one in every tick */
+};
+
+struct symptom {
+    const struct endpoint_node *node;
+    enum problem_code code;
+    struct addr addr; /* unset: the name has no address */
+    const char *cause;
+    bool is_notice;
+};
+
+struct backend_symptoms {
+    struct symptom first[LISTED_MAX];
+    size_t count;
+    size_t severe_count;
+    bool has_server; /* some address takes requests, and does not fail them */
+    bool is_pinned;  /* a client can choose its endpoint */
+    bool is_unsettled;
+    size_t routes_read;
+};
+
+struct sick_endpoints *sick_endpoints_new(struct control *control, struct verdicts *verdicts)
+{
+    struct sick_endpoints *sick = mem_new(sizeof(*sick));
+    *sick = (struct sick_endpoints){.routing = control->routing,
+                                    .verdicts = verdicts,
+                                    .reconnects = reconnects_new(control->routing, &control->loop),
+                                    .found = json_object()};
+    return sick;
+}
+
+void sick_endpoints_free(struct sick_endpoints *sick)
+{
+    reconnects_free(sick->reconnects);
+    json_decref(sick->found);
+    mem_free(sick);
+}
+
+bool sick_endpoints_in(const struct sick_endpoints *sick, const char *backend)
+{
+    return json_object_get(sick->found, backend) != NULL;
+}
+
+const char *sick_endpoint_at(const struct sick_endpoints *sick, const char *backend,
+                             const char *address)
+{
+    return json_string_value(json_object_get(json_object_get(sick->found, backend), address));
+}
+
+/* ---- one endpoint ---- */
+
+/* With startDown, a new endpoint is expected to fail its check while it starts. */
+static bool is_starting(const struct endpoint_node *node)
+{
+    return node->pool->starts_down &&
+           hlc_wall_ms(endpoint_object(node)->created_hlc) + STARTING_MS > time_wall_ms();
+}
+
+static void diagnose_connects(const struct sick_endpoints *sick, enum connect_fault fault,
+                              struct symptom *symptom)
+{
+    static const char *const causes[] = {
+        [CONNECT_FAULT_OTHER] = "connections to it fail",
+        [CONNECT_FAULT_REFUSED] = "it refuses connections",
+        [CONNECT_FAULT_TIMEOUT] = "connections to it time out",
+        [CONNECT_FAULT_TLS] = "TLS handshakes with it fail",
+        [CONNECT_FAULT_CERTIFICATE] = "its certificate is not trusted, expired or for another name",
+    };
+    const struct pool *pool = symptom->node->pool;
+    symptom->code = PROBLEM_EndpointUnreachable;
+    symptom->cause = causes[fault];
+    if (fault < CONNECT_FAULT_TLS && !pool->is_udp && !pool->keeps_port) {
+        reconnects_want(sick->reconnects, pool->name, &symptom->addr,
+                        time_mono_ms() + sick->hold_ms + 2 * (uint64_t)TICK_MS);
+    }
+}
+
+static void diagnose(const struct sick_endpoints *sick, struct proxy_verdict verdict,
+                     const struct backend_symptoms *all, struct symptom *symptom)
+{
+    const struct endpoint_node *node = symptom->node;
+    const struct watched *watched = pool_find_watched(node->pool, &symptom->addr);
+    if (watched != NULL && watched->told == PROXY_HEALTH_DOWN) {
+        symptom->code = PROBLEM_EndpointDown;
+        symptom->is_notice = is_starting(node);
+        return;
+    }
+    if (!verdicts_is_reported(sick->verdicts, node->id)) {
+        verdicts_note_backend(sick->verdicts, node->pool->name);
+        return;
+    }
+    enum connect_fault fault = backend_connect_fault(node->pool->backend, &symptom->addr);
+    bool is_ejected = verdict.reason == VERDICT_EJECTED || verdict.reason == VERDICT_PROBATION ||
+                      verdict.reason == VERDICT_PANIC;
+    if (fault != CONNECT_FAULT_NONE) {
+        diagnose_connects(sick, fault, symptom);
+    } else if (is_ejected || verdict.symptom != SYMPTOM_NONE) {
+        static const enum problem_code codes[SYMPTOMS] = {
+            [SYMPTOM_NONE] = PROBLEM_EndpointFailing,
+            [SYMPTOM_SLOW] = PROBLEM_EndpointSlow,
+            [SYMPTOM_HANGS] = PROBLEM_EndpointHanging,
+            [SYMPTOM_FAILS] = PROBLEM_EndpointFailing,
+        };
+        symptom->code = codes[verdict.symptom];
+        symptom->cause = verdict_cause(verdict);
+        /* One client can get endpoints ejected, or burden one that it is bound to. failures.c
+         * raises the severity if several clients suffer. */
+        symptom->is_notice = is_ejected || all->is_pinned;
+    }
+}
+
+static void add_symptom(struct backend_symptoms *all, const struct symptom *symptom)
+{
+    if (all->count < LISTED_MAX) {
+        all->first[all->count] = *symptom;
+    }
+    all->count++;
+    all->severe_count += !symptom->is_notice;
+}
+
+static bool is_in_use(const struct endpoint_node *node)
+{
+    struct proxy_endpoint offer = {0};
+    return node_offers(node, &offer) && !offer.draining && offer.weight > 0;
+}
+
+static void examine_endpoint(const struct sick_endpoints *sick, const struct endpoint_node *node,
+                             struct backend_symptoms *all)
+{
+    struct addr addrs[RESOLVER_ADDRS_MAX];
+    addrs[0] = node->addr;
+    size_t count = node->host != NULL ? node_name_addresses(node, addrs, ARRAY_LEN(addrs)) : 1;
+    struct symptom worst = {.node = node};
+    for (size_t i = 0; i < count; i++) {
+        struct proxy_verdict verdict;
+        struct symptom symptom = {.node = node, .addr = addrs[i]};
+        if (!backend_verdict(node->pool->backend, &addrs[i], &verdict)) {
+            continue;
+        }
+        if (verdict.reason == VERDICT_DRAINING) {
+            /* No event tells of a fault that outlasts the drain. */
+            const struct watched *watched = pool_find_watched(node->pool, &addrs[i]);
+            all->is_unsettled |= watched != NULL && watched->told == PROXY_HEALTH_DOWN;
+            continue;
+        }
+        if (verdict.reason >= VERDICT_AVOIDED || verdict.symptom != SYMPTOM_NONE) {
+            diagnose(sick, verdict, all, &symptom);
+        }
+        all->has_server |= verdict.reason <= VERDICT_AVOIDED && verdict.symptom <= SYMPTOM_SLOW;
+        if (symptom.code != PROBLEM_NONE &&
+            (worst.code == PROBLEM_NONE || symptom.code < worst.code)) {
+            worst = symptom;
+        }
+    }
+    all->is_unsettled |= node->name_failing;
+    if (node->name_failing && node->watch != NULL && is_in_use(node)) {
+        worst = (struct symptom){.node = node, .code = PROBLEM_EndpointUnresolved};
+    }
+    if (worst.code != PROBLEM_NONE) {
+        add_symptom(all, &worst);
+    }
+}
+
+/* ---- one Backend ---- */
+
+static bool read_stickiness(void *arg, const struct route *route)
+{
+    struct backend_symptoms *all = arg;
+    all->is_pinned = route_spec(route_object(route))->sticky != NULL;
+    return !all->is_pinned && ++all->routes_read < ROUTES_READ_MAX;
+}
+
+static const char *describe(const struct sick_endpoints *sick, const struct symptom *symptom,
+                            char out[FINDING_MESSAGE_MAX])
+{
+    const struct endpoint_node *node = symptom->node;
+    char address[ADDR_TEXT_MAX];
+    if (symptom->cause != NULL) {
+        bool is_name = node->host != NULL;
+        (void)snprintf(out, FINDING_MESSAGE_MAX, "%s%s%s",
+                       is_name ? addr_format(&symptom->addr, address) : "", is_name ? ": " : "",
+                       symptom->cause);
+        return out;
+    }
+    struct routing_endpoint_view view = {0};
+    (void)routing_endpoint_view(sick->routing, node->id, &view); /* it is there */
+    bool is_down = symptom->code == PROBLEM_EndpointDown;
+    (void)snprintf(out, FINDING_MESSAGE_MAX, "%s%s%s", is_down ? "its health check fails" : "",
+                   is_down && view.health.message[0] != '\0' ? ": " : "", view.health.message);
+    return out;
+}
+
+static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
+                           const struct backend_symptoms *all, struct findings *findings)
+{
+    const char *name = strchr(pool->name, '/') + 1;
+    enum problem_severity severity = all->has_server ? SEVERITY_WARNING : SEVERITY_CRITICAL;
+    bool is_summed = all->count > NAMED_MAX;
+    char text[FINDING_MESSAGE_MAX];
+    json_t *addresses = value_child(sick->found, pool->name);
+    for (size_t i = 0; i < MIN(all->count, (size_t)LISTED_MAX); i++) {
+        const struct symptom *symptom = &all->first[i];
+        char subject[OBJECT_ID_MAX + 1], address[ADDR_TEXT_MAX];
+        const struct problem_finding finding = {
+            .code = symptom->code,
+            .kind = "Endpoint",
+            .subject = status_endpoint_subject(symptom->node->id, subject),
+            .backend = name,
+            .severity = symptom->is_notice ? SEVERITY_NOTICE : severity,
+            .hold_ms = sick->hold_ms,
+            .is_covered = is_summed,
+        };
+        findings_add(findings, &finding, "%s%s", describe(sick, symptom, text),
+                     all->has_server ? "" : "; its Backend has no working endpoint");
+        if (!is_summed) {
+            (void)json_object_set_new(addresses, addr_format(&symptom->addr, address),
+                                      json_string(subject));
+        }
+    }
+    if (is_summed) {
+        const struct problem_finding finding = {
+            .code = PROBLEM_BackendDegraded,
+            .kind = "Backend",
+            .subject = pool->name,
+            .severity = all->severe_count > 0 ? severity : SEVERITY_NOTICE,
+            .hold_ms = sick->hold_ms,
+        };
+        findings_add(findings, &finding, "%zu of its %u endpoints have problems%s, such as %s: %s",
+                     all->count, pool->endpoint_count, all->has_server ? "" : " and none works",
+                     strrchr(all->first[0].node->id, '/') + 1, describe(sick, all->first, text));
+    }
+}
+
+/* Returns whether the Backend needs another turn, and adds to `work`. */
+static bool examine_backend(struct sick_endpoints *sick, const char *name,
+                            struct findings *findings, size_t *work)
+{
+    const struct pool *pool = pool_named(sick->routing, name);
+    (void)json_object_del(sick->found, name);
+    (*work)++;
+    if (pool == NULL || pool->backend == NULL || pool->route_count == 0 || !pool_serves(pool)) {
+        return false;
+    }
+    struct routing_mark mark = routing_mark(sick->routing);
+    struct backend_symptoms all = {0};
+    pool_routes_each(pool, read_stickiness, &all);
+    all.is_pinned |= pool_spec(pool)->balance == SKEIN__BACKEND_SPEC__BALANCE__Hash;
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
+        examine_endpoint(sick, node, &all);
+    }
+    if (all.count > 0) {
+        report_backend(sick, pool, &all, findings);
+    }
+    *work += pool->endpoint_count + SICK_VISITS * MIN(all.count + 1, (size_t)LISTED_MAX);
+    routing_release(sick->routing, mark);
+    return all.count > 0 || all.is_unsettled;
+}
+
+void sick_endpoints_find(struct sick_endpoints *sick, struct findings *findings)
+{
+    json_t *queue = sick->routing->failed_pools;
+    size_t size = json_object_size(queue), done = 0, work = 0;
+    for (; done < size && work < VISITS_PER_TICK; done++) {
+        char name[OBJECT_ID_MAX + 1];
+        (void)snprintf(name, sizeof(name), "%s", json_object_iter_key(json_object_iter(queue)));
+        (void)json_object_del(queue, json_object_iter_key(json_object_iter(queue)));
+        if (examine_backend(sick, name, findings, &work)) {
+            routing_note_failure(sick->routing, name);
+        }
+    }
+    sick->hold_ms = done < size ? (uint32_t)(2 * size / done + 2) * TICK_MS : 0;
+    reconnects_tick(sick->reconnects, time_mono_ms());
+}

@@ -1,0 +1,28 @@
+/*
+ * Turns health checks, DNS errors and lasting verdicts into the problems of endpoints. It examines
+ * only the Backends that have reported a failure, until they are well again.
+ *
+ * Thread: the control thread.
+ */
+#ifndef SKEIN_NODE_CONTROL_TRAFFIC_SICK_ENDPOINTS_H
+#define SKEIN_NODE_CONTROL_TRAFFIC_SICK_ENDPOINTS_H
+
+#include "node/control/module/findings.h"
+
+struct control;
+struct sick_endpoints;
+struct verdicts;
+
+struct sick_endpoints *sick_endpoints_new(struct control *control, struct verdicts *verdicts);
+/* The loop must still run. */
+void sick_endpoints_free(struct sick_endpoints *sick);
+
+void sick_endpoints_find(struct sick_endpoints *sick, struct findings *findings);
+
+/* Whether the last call found a sick endpoint in this Backend. */
+bool sick_endpoints_in(const struct sick_endpoints *sick, const char *backend);
+/* The subject of the problem that it found for an IP address and port of the Backend, or NULL. */
+const char *sick_endpoint_at(const struct sick_endpoints *sick, const char *backend,
+                             const char *address);
+
+#endif

@@ -1,0 +1,140 @@
+"""Faults of endpoints and routes become problems that name their cause once, and that end after the repair."""
+
+import contextlib
+import http.client
+import socket
+
+import pytest
+
+from support.api import backend, documents, route, tcp_route
+from support.client import Load
+from support.ports import free_port
+from support.problems import await_no_problem, await_problem, problems, subject_of
+from support.wait import SLOW, until
+
+CHECK = {"type": "Http", "path": "/healthz", "interval": "100ms", "timeout": "30s", "rise": 1, "fall": 1}
+
+
+def deploy(cluster, space, *addresses, backend_spec=None, **route_spec):
+    """Returns the host of a new route."""
+    cluster[0].api.apply(documents(backend("app", *addresses, namespace=space, **(backend_spec or {})),
+                                   route("web", f"{space}.test", "app", namespace=space, **route_spec)))
+    return f"{space}.test"
+
+
+def status(node, host, source=1, path="/"):
+    connection = http.client.HTTPConnection("127.0.0.1", node.http_port, 30 * SLOW, (f"127.0.0.{source}", 0))
+    with contextlib.closing(connection):
+        connection.request("GET", path, headers={"Host": host})
+        return connection.getresponse().status
+
+
+def listed(node, space):
+    return sorted((one["code"], one["severity"], subject_of(one)) for one in problems(node)
+                  if one["subject"].get("namespace") == space)
+
+
+def await_listed(node, space, *expected, traffic=lambda: None):
+    def is_exact():
+        traffic()
+        assert listed(node, space) == sorted(expected)
+        return True
+
+    until(is_exact, f"the problems are {expected}", 60, pause=0.1)
+
+
+def troubled(node, kind, space):
+    return [item["metadata"]["name"] for item in node.api.list(kind, f"?troubled=true&namespace={space}")]
+
+
+def test_an_endpoint_without_a_check_is_dead_until_it_returns(shared, unique, make_origin):
+    first, _, last = shared
+    port = free_port()
+    host = deploy(shared, unique, make_origin("good").address, f"127.0.0.1:{port}")
+    failures = f'skein_endpoint_connect_failures_total{{backend="{unique}/app",endpoint="127.0.0.1:{port}"}}'
+    until(lambda: status(first, host) == 200 and first.api.metrics()[failures], "one request has met the endpoint")
+    subject = f"{unique}/127.0.0.1:{port}"
+    problem = await_problem(last, "EndpointUnreachable", subject, "refuses connections", severity="Warning")
+    assert problem["nodes"] == [first.name] and problem["subject"]["backend"] == "app" and problem["remedy"]
+    until(lambda: last.api.get("backends", "app", unique)["status"]["ready"] == 1, "the status agrees")
+    assert troubled(last, "backends", unique) == ["app"] and len(troubled(last, "endpoints", unique)) == 1
+    assert last.api.metrics()['skein_problems{code="EndpointUnreachable",severity="Warning"}'] >= 1
+    explained = last.api.call("POST", "/v1/explain", {"host": host}, expect=200).json()
+    assert [one["id"] for one in explained["problemRecords"]] == [problem["id"]]
+    until(lambda: f"problem found: code=EndpointUnreachable severity=Warning kind=Endpoint id={subject}" in first.log(),
+          "the log has it", 30)
+
+    with socket.create_server(("127.0.0.1", port)) as back:  # no request follows
+        back.settimeout(30 * SLOW)
+        back.accept()[0].close()
+        await_no_problem(last, "EndpointUnreachable", subject)
+    until(lambda: not troubled(last, "backends", unique), "the Backend is well")
+
+
+def test_one_dead_address_behind_many_routes_is_one_problem(shared, unique):
+    node, dead, count = shared[0], f"127.0.0.1:{free_port()}", 40
+    node.api.apply(documents(*(item for number in range(count) for item in (
+        backend(f"b{number}", dead, namespace=unique),
+        route(f"r{number}", f"r{number}.{unique}.test", f"b{number}", namespace=unique)))))
+    assert {status(node, f"r{number}.{unique}.test") for number in range(count)} == {502}
+    await_listed(shared[1], unique, ("EndpointUnreachable", "Critical", f"{unique}/{dead}"))
+    until(lambda: len(troubled(shared[1], "routes", unique)) == count, "each route is troubled")
+
+
+def test_a_tcp_connection_that_stays_open_shows_the_dead_endpoint(shared, unique):
+    node, port, dead = shared[0], free_port(), f"127.0.0.1:{free_port()}"
+    with contextlib.ExitStack() as stack:
+        good = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        node.api.apply(documents(
+            backend("app", dead, f"127.0.0.1:{good.getsockname()[1]}", namespace=unique, balance="RoundRobin"),
+            tcp_route("db", port, "app", namespace=unique)))
+        for _ in range(6):
+            stack.enter_context(until(lambda: socket.create_connection((node.tcp_host, port)), "the port opens"))
+        await_problem(shared[1], "EndpointUnreachable", f"{unique}/{dead}", severity="Warning")
+
+
+def test_health_checks_name_a_few_endpoints_and_sum_up_many(shared, unique, make_origin):
+    sick = set()
+    origins = [make_origin(str(number), status=lambda _, own=number: 500 if own in sick else 200)
+               for number in range(5)]
+    deploy(shared, unique, *(origin.address for origin in origins), backend_spec={"healthCheck": CHECK})
+    sick.add(0)
+    await_listed(shared[2], unique, ("EndpointDown", "Warning", f"{unique}/{origins[0].address}"))
+    await_problem(shared[2], "EndpointDown", f"{unique}/{origins[0].address}", "500")
+    sick.update(range(5))
+    await_listed(shared[2], unique, ("BackendDegraded", "Critical", f"{unique}/app"))
+    sick.clear()
+    await_listed(shared[2], unique)
+
+
+def test_a_slow_endpoint(shared, unique, make_origin):
+    slow = make_origin("slow", delay=2)
+    host = deploy(shared, unique, make_origin("a").address, make_origin("b").address, slow.address)
+    with Load([shared[0].http_port], host, clients=8, pause=0.02):
+        await_problem(shared[1], "EndpointSlow", f"{unique}/{slow.address}", severity="Warning")
+        slow.delay = 0
+        await_no_problem(shared[1], "EndpointSlow", f"{unique}/{slow.address}")
+
+
+def test_errors_are_severe_only_if_several_clients_get_them(shared, unique, make_origin):
+    origin = make_origin("app", status=lambda path: 500 if path == "/bug" else 200)
+    host = deploy(shared, unique, origin.address)
+    subject = f"{unique}/{origin.address}"
+    await_listed(shared[2], unique, ("EndpointFailing", "Notice", subject),
+                 traffic=lambda: [status(node, host, path="/bug") for node in shared])
+    # No node sees five clients by itself.
+    await_listed(shared[2], unique, ("EndpointFailing", "Critical", subject),
+                 traffic=lambda: [status(shared[source % 3], host, source, "/bug") for source in range(2, 7)])
+    await_problem(shared[2], "EndpointFailing", subject, "all traffic of Route web is failing: status 500")
+    await_listed(shared[2], unique, traffic=lambda: [status(node, host) for node in shared])
+
+
+@pytest.mark.parametrize("refusal, code, words", [(429, "RequestsRefused", "429 (rate_limited)"),
+                                                  (503, "TrafficFailing", "all traffic")], ids=["429", "503"])
+def test_refusals_stay_a_notice(shared, unique, make_origin, refusal, code, words):
+    host = deploy(shared, unique, make_origin("app").address,
+                  rateLimits=[{"requests": 1, "window": "1h", "status": refusal}])
+    until(lambda: [status(shared[0], host, source) for source in range(1, 11)]
+          and any(words in one["message"] for one in problems(shared[1], code, f"{unique}/web")), code, 60, pause=0.1)
+    assert listed(shared[1], unique) == [(code, "Notice", f"{unique}/web")]
+    assert troubled(shared[1], "routes", unique) == ["web"]
