@@ -1,8 +1,8 @@
 /* unit: node_control */
 /*
  * What a member may say of itself, as the parts of a node read it: how it fares, what it carries,
- * its keys, listeners and reports, its votes on endpoints, and its virtual addresses all the way
- * into the claims.
+ * its keys, listeners, reports and problems, its votes on endpoints, and its virtual addresses all
+ * the way into the claims.
  *
  * The input is a list of facts: member (1), topic (1), length of the key (1) and of the value (2),
  * key, value. Keys of endpoints, Shards and addresses are the number 1, so that inputs meet them.
@@ -17,6 +17,7 @@
 #include "node/control/failover/vips_int.h"
 #include "node/control/keys/keyring_int.h"
 #include "node/control/ownership/load.h"
+#include "node/control/problems/problem_table.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/traffic/reports.h"
 
@@ -32,6 +33,7 @@ struct world {
     struct facts *facts;
     struct votes *votes;
     struct reports reports;
+    struct problem_table problems;
     struct claim_core *claims;
     struct vips_memory memory;
     uint64_t said[PEERS]; /* changes of each peer */
@@ -48,6 +50,17 @@ static void on_fact(void *ctx, uint64_t member, uint16_t topic, const void *key,
     votes_heard(world->votes, member, topic, key, key_len, value, value_len);
     if (topic == FACT_REPORTS) {
         reports_heard(&world->reports, member, topic, key, key_len, value, value_len);
+    } else if (topic == FACT_PROBLEMS && key_len == PROBLEM_ID_LEN) {
+        problem_table_set(&world->problems, world->core, member, key, value, value_len);
+    }
+}
+
+static void on_problem(void *arg UNUSED, struct problem_entry *entry, bool ends UNUSED)
+{
+    const struct problem_record *record = &entry->record;
+    ASSERT(problem_severity_name(record->severity)[0] != '\0');
+    for (const char *at = record->message; *at != '\0'; at++) {
+        ASSERT(*at >= ' ' && *at <= '~');
     }
 }
 
@@ -186,7 +199,7 @@ static void world_init(struct world *world)
     struct gossip_self self = {.id = SELF, .generation = 1, .name = "r1"};
     struct err_info err = {0};
     ASSERT(addr_parse("192.0.2.1:7946", &self.addr, &err) == RC_OK);
-    *world = (struct world){.now_ms = 1000};
+    *world = (struct world){.now_ms = 1000, .problems.on_change = on_problem};
     world->facts = facts_new();
     world->core = gossip_new(&self, &(struct gossip_settings){0}, &gossip_ops, world, 1);
     reports_init(&world->reports, world->core);
@@ -208,7 +221,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     world_init(&world);
     while (size >= 5) {
         uint64_t member = SELF + 1 + data[0] % PEERS;
-        struct gossip_fact fact = {.topic = (uint16_t)(1 + data[1] % FACT_REPORTS)};
+        struct gossip_fact fact = {.topic = (uint16_t)(1 + data[1] % FACT_PROBLEMS)};
         size_t key_len = MIN((size_t)data[2] % (FACT_KEY_MAX + 1), size - 5);
         size_t len = (size_t)(data[3] << 8 | data[4]) % (FACT_VALUE_MAX + 1);
         len = MIN(len, size - 5 - key_len);
@@ -225,6 +238,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     read_load(&world);
     read_listeners(&world);
+    problem_table_merge(&world.problems, world.core);
     json_decref(reports_about(&world.reports, "a/b"));
     reports_expire(&world.reports, UINT64_MAX);
     ASSERT(json_object_size(world.reports.withdrawn) == 0);
@@ -235,5 +249,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     gossip_free(world.core);
     facts_free(world.facts);
     reports_deinit(&world.reports);
+    problem_table_clear(&world.problems);
     return 0;
 }

@@ -5,11 +5,13 @@
 
 #include "gossip/core/row.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/condition.h"
 #include "node/control/module/control.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
 #include "node/control/traffic/reconnects.h"
 #include "node/control/traffic/verdicts.h"
+#include "node/health/fitness.h"
 #include "proto/codec/json_path.h"
 
 #include <stdio.h>
@@ -26,11 +28,13 @@ enum {
 };
 
 struct sick_endpoints {
+    const struct gossip *core;
     struct routing *routing;
     struct verdicts *verdicts;
     struct reconnects *reconnects;
     json_t *found;    /* Backend -> IP address and port -> subject */
     uint32_t hold_ms; /* the time in which each Backend has a turn; 0: each has one in every tick */
+    uint32_t own_faults; /* enum fitness_fault */
 };
 
 struct symptom {
@@ -54,7 +58,8 @@ struct backend_symptoms {
 struct sick_endpoints *sick_endpoints_new(struct control *control, struct verdicts *verdicts)
 {
     struct sick_endpoints *sick = mem_new(sizeof(*sick));
-    *sick = (struct sick_endpoints){.routing = control->routing,
+    *sick = (struct sick_endpoints){.core = control->core,
+                                    .routing = control->routing,
                                     .verdicts = verdicts,
                                     .reconnects = reconnects_new(control->routing, &control->loop),
                                     .found = json_object()};
@@ -222,6 +227,16 @@ static const char *describe(const struct sick_endpoints *sick, const struct symp
     return out;
 }
 
+/* The node has a problem of its own if it alone reaches no endpoints or resolves no names. */
+static bool is_fault_of_node(const struct sick_endpoints *sick, const struct symptom *symptom)
+{
+    if (symptom->code == PROBLEM_EndpointUnresolved) {
+        return (sick->own_faults & FITNESS_NAMES) != 0;
+    }
+    return symptom->code == PROBLEM_EndpointUnreachable &&
+           (sick->own_faults & FITNESS_ENDPOINTS) != 0;
+}
+
 static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
                            const struct backend_symptoms *all, struct findings *findings)
 {
@@ -240,7 +255,7 @@ static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
             .backend = name,
             .severity = symptom->is_notice ? SEVERITY_NOTICE : severity,
             .hold_ms = sick->hold_ms,
-            .is_covered = is_summed,
+            .is_covered = is_summed || is_fault_of_node(sick, symptom),
         };
         findings_add(findings, &finding, "%s%s", describe(sick, symptom, text),
                      all->has_server ? "" : "; its Backend has no working endpoint");
@@ -256,6 +271,7 @@ static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
             .subject = pool->name,
             .severity = all->severe_count > 0 ? severity : SEVERITY_NOTICE,
             .hold_ms = sick->hold_ms,
+            .is_covered = is_fault_of_node(sick, all->first),
         };
         findings_add(findings, &finding, "%zu of its %u endpoints have problems%s, such as %s: %s",
                      all->count, pool->endpoint_count, all->has_server ? "" : " and none works",
@@ -292,6 +308,10 @@ void sick_endpoints_find(struct sick_endpoints *sick, struct findings *findings)
 {
     json_t *queue = sick->routing->failed_pools;
     size_t size = json_object_size(queue), done = 0, work = 0;
+    struct condition own;
+    if (size > 0 && condition_of(sick->core, gossip_member_at(sick->core, 0)->id, &own)) {
+        sick->own_faults = own.fitness.faults;
+    }
     for (; done < size && work < VISITS_PER_TICK; done++) {
         char name[OBJECT_ID_MAX + 1];
         (void)snprintf(name, sizeof(name), "%s", json_object_iter_key(json_object_iter(queue)));

@@ -15,6 +15,7 @@ from support.dns_lab import CHECK, Lab
 from support.name_server import NameServer, Reply, error
 from support.netns import private_network
 from support.pki import Pki, TlsScript, server_context
+from support.problems import await_no_problem, await_problem
 from support.size import sized
 from support.wait import until
 
@@ -133,6 +134,9 @@ def test_failure_is_not_reported_as_a_missing_name(lab: Any) -> None:
     lab.reports("web:80", "(query for web.a.test.)")
     lab.reports(SRV, f"(query for {SRV}.a.test.)")
     assert {"web.c.test", f"{SRV}.c.test"} <= set(lab.dns.questions)
+    await_problem(lab.node, "EndpointUnresolved", "default/web:80", "(query for web.a.test.)", severity="Critical")
+    lab.apply("127.0.0.1:80")
+    await_no_problem(lab.node, "EndpointUnresolved")
 
 
 @pytest.mark.parametrize("resolv", [

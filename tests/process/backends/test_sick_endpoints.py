@@ -18,6 +18,7 @@ from support.h2_site import Endpoint, headers
 from support.origin import Origin
 from support.pki import Pki, server_context
 from support.ports import free_port
+from support.problems import await_problem, problems
 from support.proxy_driver import Script, Wire, dial, quiet_for
 from support.wait import SLOW, until
 
@@ -65,6 +66,11 @@ def learn(site, host, request, words):
     until(lambda: [request() for _ in range(5)] and words in penalties(site, host), words, timeout=30, pause=0.01)
 
 
+def await_code(site, request, code, address):
+    """Sends requests until the non-owner lists the problem."""
+    until(lambda: [request()] and problems(site.front, code, f"default/{address}"), code, 60, pause=0.02)
+
+
 def verdict(node, host, address):
     path = node.api.path("endpoints", quote(f"{host.split('.')[0]}/{address}", safe=""))
     return node.api.call("GET", path, expect=200).json()["status"]["verdict"]
@@ -91,6 +97,7 @@ def test_a_failing_endpoint_is_avoided_and_every_node_says_so(site, own):
     assert f"penalty: node {site.owner.name} avoids {bad.address} " in "\n".join(explanation["steps"])
     until(lambda: status(site, host) and gauge(site, bad.address) == ['avoided"} 1'], "the gauge", pause=0.02)
     assert gauge(site, good.address) == ['serving"} 1']
+    await_code(site, lambda: status(site, host), "EndpointFailing", bad.address)
     bad.traffic_status = 200
     until(lambda: site.front.get(host).text == "bad", "it gets requests again", pause=0.02)
     until(lambda: status(site, host) and verdict(site.front, host, bad.address)["reason"] == "Serving", "the end",
@@ -114,6 +121,9 @@ def test_each_reason_reaches_the_status(site, own):
     for node in (site.owner, site.front):
         until(lambda: reasons(node) == addresses, f"{node.name} has every reason", timeout=30)
     assert gauge(site, addresses["ConnectFailed"]) == ['connect_failed"} 1']
+    for reason, code, severity in (("Down", "EndpointDown", "Warning"), ("Ejected", "EndpointFailing", "Notice"),
+                                   ("ConnectFailed", "EndpointUnreachable", "Warning")):
+        await_problem(site.front, code, f"default/{addresses[reason]}", severity=severity, nodes=[site.owner.name])
 
 
 def test_an_endpoint_that_only_redirects_takes_no_turns_from_a_busy_one(site, own):
@@ -159,6 +169,7 @@ def test_a_hanging_endpoint_is_found_while_its_clients_wait_and_returns_with_its
         quiet_for(0.02)
 
     learn(site, host, request, f"{bad.address} of Backend default/{host.split('.')[0]}, because it hangs")
+    await_code(site, request, "EndpointHanging", bad.address)
     bad.released.set()
     until(lambda: site.front.get(host).text == "bad\n", "it gets requests again", pause=0.01)
 

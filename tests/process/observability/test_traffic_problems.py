@@ -81,6 +81,23 @@ def test_one_dead_address_behind_many_routes_is_one_problem(shared, unique):
     until(lambda: len(troubled(shared[1], "routes", unique)) == count, "each route is troubled")
 
 
+def test_a_dead_auth_service_is_the_cause_of_its_routes_failures(shared, unique, make_origin):
+    dead = f"127.0.0.1:{free_port()}"
+    shared[0].api.apply(documents(backend("auth", dead, namespace=unique)))
+    host = deploy(shared, unique, make_origin("app").address, auth={"forward": {"backend": "auth"}})
+    await_listed(shared[1], unique, ("EndpointUnreachable", "Critical", f"{unique}/{dead}"),
+                 traffic=lambda: status(shared[0], host))
+
+
+def test_an_endpoint_that_speaks_no_tls(shared, unique, make_origin):
+    origin = make_origin("plain")
+    host = deploy(shared, unique, origin.address, backend_spec={"tls": {"serverName": "app.test"}})
+    assert status(shared[0], host) == 502
+    await_problem(shared[1], "EndpointUnreachable", f"{unique}/{origin.address}", "TLS handshakes with it fail")
+    deploy(shared, unique, origin.address)
+    await_listed(shared[1], unique, traffic=lambda: status(shared[0], host))
+
+
 def test_a_tcp_connection_that_stays_open_shows_the_dead_endpoint(shared, unique):
     node, port, dead = shared[0], free_port(), f"127.0.0.1:{free_port()}"
     with contextlib.ExitStack() as stack:
