@@ -37,8 +37,7 @@ static size_t no_members(void *ctx, struct admin_member *members, size_t max)
     return 0;
 }
 
-/* A manifest may leave out a key that the cluster has stored, as an export does. ctx counts those.
- */
+/* Like an export, a manifest may leave out a key that the cluster has. ctx counts those. */
 static bool check_offline(void *ctx, const struct kind *kind, const ProtobufCMessage *message,
                           struct faults *faults)
 {

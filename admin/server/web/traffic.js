@@ -61,7 +61,7 @@ function showTraffic(traffic, history, changes, incidents) {
 /** @type {(traffic: ReturnType<typeof loadTraffic>, changes: Promise<any[]>, filter: object, incidents?: Promise<any>) => Promise<void>} */
 export const fillCharts = (traffic, changes, filter, incidents) => fill("traffic",
   () => Promise.all([traffic.then(required), call("GET", query("v1/traffic/history", filter)), changes, incidents]),
-  ([now, history, marked, { items = [] } = {}]) => showTraffic(now, history, marked, items));
+  ([now, history, marked, spans]) => showTraffic(now, history, marked, spans ? spans.items : []));
 
 export function clearTraffic() {
   clearCharts();
