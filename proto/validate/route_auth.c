@@ -536,49 +536,82 @@ static bool has_no_entries(const char *users)
     return *users == '\0';
 }
 
-/* impact.c looks for the words "every request gets 401". */
-static const char *fixed_warning(const Skein__RouteAuth *auth)
+enum auth_defect {
+    AUTH_SOUND,
+    AUTH_KEY_WITHOUT_SECRET,
+    AUTH_USERS_MISSING,
+    AUTH_USERS_EMPTY,
+    AUTH_NO_API_KEYS,
+    AUTH_ISSUER_WITHOUT_KEYS,
+    AUTH_JWT_WITHOUT_KEYS,
+    AUTH_PUBLIC_SECRET,
+    AUTH_NO_AUDIENCES,
+};
+
+static const struct {
+    bool refuses_all;
+    const char *text;
+} auth_defects[] = {
+    [AUTH_USERS_MISSING] =
+        {true, "auth.basic.users is missing, so every request gets 401; exports omit secrets"},
+    [AUTH_USERS_EMPTY] = {true, "auth.basic.users has no entries, so every request gets 401"},
+    [AUTH_NO_API_KEYS] = {true, "auth.apiKey has no keys, so every request gets 401"},
+    [AUTH_ISSUER_WITHOUT_KEYS] =
+        {false,
+         "an entry of auth.jwt.issuers has no keys, so its tokens get 401; exports omit secrets"},
+    [AUTH_JWT_WITHOUT_KEYS] = {true, "auth.jwt has no jwks, jwksFrom, publicKeys or secret, so "
+                                     "every request gets 401; exports omit secrets"},
+    [AUTH_PUBLIC_SECRET] = {true, "auth.jwt.secret is a public key, with which anyone could sign "
+                                  "tokens, so every request gets 401; use jwks or jwksFrom"},
+    [AUTH_NO_AUDIENCES] =
+        {false,
+         "auth.jwt.audiences is empty, so tokens issued for other applications are accepted"},
+};
+
+/* Returns the first defect. *ret_key is the index of the key for AUTH_KEY_WITHOUT_SECRET. */
+static enum auth_defect find_defect(const Skein__RouteAuth *auth, size_t *ret_key)
 {
+    for (*ret_key = 0; auth->api_key != NULL && *ret_key < auth->api_key->n_keys; ++*ret_key) {
+        if (auth->api_key->keys[*ret_key]->sha256 == NULL) {
+            return AUTH_KEY_WITHOUT_SECRET;
+        }
+    }
     if (lacks_users(auth->basic)) {
-        return "auth.basic.users is missing, so every request gets 401; exports omit secrets";
+        return AUTH_USERS_MISSING;
     }
     if (auth->basic != NULL && has_no_entries(auth->basic->users)) {
-        return "auth.basic.users has no entries, so every request gets 401";
+        return AUTH_USERS_EMPTY;
     }
     if (auth->api_key != NULL && auth->api_key->n_keys == 0) {
-        return "auth.apiKey has no keys, so every request gets 401";
-    }
-    if (lacks_keys(auth->jwt) && auth->jwt->n_issuers != 0) {
-        return "an entry of auth.jwt.issuers has no keys, so its tokens get 401; exports omit "
-               "secrets";
+        return AUTH_NO_API_KEYS;
     }
     if (lacks_keys(auth->jwt)) {
-        return "auth.jwt has no jwks, jwksFrom, publicKeys or secret, so every request gets 401; "
-               "exports omit secrets";
+        return auth->jwt->n_issuers != 0 ? AUTH_ISSUER_WITHOUT_KEYS : AUTH_JWT_WITHOUT_KEYS;
     }
     if (auth->jwt != NULL && auth->jwt->secret != NULL && public_key_in_text(auth->jwt->secret)) {
-        return "auth.jwt.secret is a public key, with which anyone could sign tokens, so every "
-               "request gets 401; use jwks or jwksFrom";
+        return AUTH_PUBLIC_SECRET;
     }
-    if (auth->jwt != NULL && lacks_audiences(auth->jwt)) {
-        return "auth.jwt.audiences is empty, so tokens issued for other applications are accepted";
-    }
-    return NULL;
+    return auth->jwt != NULL && lacks_audiences(auth->jwt) ? AUTH_NO_AUDIENCES : AUTH_SOUND;
+}
+
+bool route_auth_refuses_all(const Skein__RouteSpec *spec)
+{
+    size_t key;
+    return auth_defects[find_defect(auth_of(spec), &key)].refuses_all;
 }
 
 char *route_auth_warning(const Skein__RouteSpec *spec)
 {
     const Skein__RouteAuth *auth = auth_of(spec);
-    for (size_t i = 0; auth->api_key != NULL && i < auth->api_key->n_keys; i++) {
-        const Skein__ApiKey *key = auth->api_key->keys[i];
-        if (key->sha256 == NULL) {
-            return mem_printf("auth.apiKey.keys[%zu] (%s) has neither key nor sha256, so its "
-                              "requests get 401; exports omit secrets",
-                              i, key->name != NULL ? key->name : "");
-        }
+    size_t key;
+    enum auth_defect defect = find_defect(auth, &key);
+    if (defect == AUTH_KEY_WITHOUT_SECRET) {
+        const char *name = auth->api_key->keys[key]->name;
+        return mem_printf("auth.apiKey.keys[%zu] (%s) has neither key nor sha256, so its "
+                          "requests get 401; exports omit secrets",
+                          key, name != NULL ? name : "");
     }
-    const char *text = fixed_warning(auth);
-    return text != NULL ? mem_strdup(text) : NULL;
+    return defect != AUTH_SOUND ? mem_strdup(auth_defects[defect].text) : NULL;
 }
 
 struct header_search {

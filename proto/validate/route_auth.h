@@ -99,6 +99,9 @@ void route_check_kept_keys(const ProtobufCMessage *now, const ProtobufCMessage *
 ProtobufCMessage *route_without_secrets(const ProtobufCMessage *message);
 void route_keep_secrets(ProtobufCMessage *now, const ProtobufCMessage *before);
 
+/* Whether route_auth_warning reports that no client can authenticate. */
+bool route_auth_refuses_all(const Skein__RouteSpec *spec);
+
 /* Each returns text that the caller frees, or NULL if there is nothing to warn of. */
 char *route_auth_warning(const Skein__RouteSpec *spec);
 char *route_rate_limit_warning(const Skein__RouteSpec *spec);

@@ -193,14 +193,6 @@ static const char *listener_outage(const struct route *route)
                : NULL;
 }
 
-static bool lacks_credentials(const Skein__RouteSpec *spec)
-{
-    char *warning = spec->auth != NULL ? route_auth_warning(spec) : NULL;
-    bool lacks = warning != NULL && strstr(warning, "every request gets 401") != NULL;
-    mem_free(warning);
-    return lacks;
-}
-
 static struct verdict judge_route(const struct routing *routing, const struct route *route)
 {
     const Skein__RouteSpec *spec = route_spec(route_object(route));
@@ -235,7 +227,7 @@ static struct verdict judge_route(const struct routing *routing, const struct ro
         verdict.outage = "the route would be invalid";
     } else if (route->tls_lost) {
         verdict.outage = "an older route would decide the TLS policy of the host";
-    } else if (lacks_credentials(spec)) {
+    } else if (route_auth_refuses_all(spec)) {
         verdict.outage = "spec.auth would have no user or key, so every request would get 401";
     }
     judge_shards(&verdict, routing, route->mask);
