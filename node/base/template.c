@@ -114,7 +114,7 @@ static int unknown(const char *name, size_t len, enum template_place place, stru
         }
     }
     list[used] = '\0';
-    return err_set(err, RC_INVALID, "%%{%.*s} is not a variable here; accepted: %s%s",
+    return err_set(err, RC_NOT_FOUND, "%%{%.*s} is not a variable here; accepted: %s%s",
                    (int)MIN(len, (size_t)60), name, list,
                    of_cert || !has_cert ? "" : ", cert.*, tls.*");
 }

@@ -115,7 +115,8 @@ struct template
     char *store; /* what the parts point into */
 };
 
-/* RC_INVALID, RC_TOO_BIG with a text that says where the trouble is and what is accepted. */
+/* RC_INVALID, RC_TOO_BIG, or RC_NOT_FOUND for a variable that the place lacks; each with a text
+ * that says where the trouble is and what is accepted. */
 MUST_CHECK int template_new(const char *text, enum template_place place,
                             struct template **ret_template, struct err_info *err);
 /* For a text without variables, in which "%" stands for itself. */

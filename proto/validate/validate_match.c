@@ -38,7 +38,7 @@ static void check_value_template(struct faults *faults, const char *text)
     check_people_text(faults, "name", text, REGEX_BYTES_MAX);
     int rc = template_check(text, TEMPLATE_IN_MATCH, &err);
     /* The parser's own list of variables includes those that are refused here. */
-    if ((used & ~known) != 0 || (rc != RC_OK && strstr(err.text, "accepted: ") != NULL)) {
+    if ((used & ~known) != 0 || rc == RC_NOT_FOUND) {
         fault_field(faults, "name",
                     "has a variable that is unknown while routes are matched; accepted: "
                     "request.target, path, query, host, method, scheme, client.address, "
