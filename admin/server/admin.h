@@ -295,6 +295,8 @@ struct admin_ops {
 
     /* False: reason (one line) says what is missing. True: what is wrong all the same, or "". */
     bool (*ready)(void *ctx, char *reason, size_t size);
+    /* Whether the node has not caught up with its cluster yet. May be NULL. */
+    bool (*is_joining)(void *ctx);
     /* Why the process should be restarted, or NULL. Optional. */
     const char *(*restart_reason)(void *ctx);
     /* A new array of sentences. refresh also asks the members for their state. May be NULL. */

@@ -327,9 +327,8 @@ static void put_impact(const struct write *write, json_t *json)
 {
     const struct view *view = &write->call->admin->view;
     json_t *warnings = unchanged_warnings(write);
-    char reason[16] = "";
-    if (!write->call->admin->stopping && !view->ops->ready(view->ctx, reason, sizeof(reason)) &&
-        strncmp(reason, "joining:", strlen("joining:")) == 0) {
+    if (!write->call->admin->stopping && view->ops->is_joining != NULL &&
+        view->ops->is_joining(view->ctx)) {
         (void)json_array_append_new(
             warnings, json_string("this node has not caught up with its cluster, so it compared "
                                   "the request with incomplete data; prefer a node that is ready"));

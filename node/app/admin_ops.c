@@ -236,6 +236,11 @@ static const char *op_node_name(void *ctx)
     return node->control.settings->node_name;
 }
 
+static bool op_is_joining(void *ctx)
+{
+    return ((const struct node *)ctx)->control.phase == NODE_JOINING;
+}
+
 static bool op_ready(void *ctx, char *reason, size_t size)
 {
     return node_is_ready(ctx, reason, size);
@@ -522,6 +527,7 @@ const struct admin_ops node_admin_ops = {
     .has_problem = problems_explain_object,
     .tier = tier_query,
     .ready = op_ready,
+    .is_joining = op_is_joining,
     .restart_reason = node_restart_reason,
     .revision = op_revision,
     .node_name = op_node_name,
