@@ -225,6 +225,11 @@ static int report(struct cli *cli, const json_t *response, enum problem_severity
     if (least > SEVERITY_NOTICE) {
         count -= integer_at(response, "counts.Notice");
     }
+    if (count == 0 && json_is_true(json_object_get(response, "joining"))) {
+        return cli_fail(cli, CLI_REFUSED,
+                        "this node is still joining its cluster, so it cannot tell whether all is "
+                        "well; skeinctl cluster shows what it waits for");
+    }
     if (has_option(cli, OPTION_NAGIOS)) {
         print_nagios(cli, response);
         if (integer_at(response, "counts.Critical") > 0) {

@@ -107,6 +107,10 @@ static enum part produce(struct call *call, struct buf *out)
     json_t *json =
         json_pack("{s:O,s:o,s:I,s:b}", "items", request->items, "counts", by_severity, "total",
                   (json_int_t)total, "truncated", total > json_array_size(request->items));
+    const struct view *view = &call->admin->view;
+    if (view->ops->is_joining != NULL && view->ops->is_joining(view->ctx)) {
+        (void)json_object_set_new(json, "joining", json_true());
+    }
     char *text = call_json_text(call, json, &len);
     (void)buf_put(out, text, len);
     mem_free(text);

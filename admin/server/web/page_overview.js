@@ -42,8 +42,9 @@ function objectTiles(objects, troubled) {
     total ? h("small", {}, listLink({ kind, troubled: 1 }, mark("bad", `${count(total)} with problems`))) : null));
 }
 
-/** @param {{items: import("./problems.js").Problem[], total: number}} problems */
-function attention({ items, total }) {
+/** @param {{items: import("./problems.js").Problem[], total: number, joining?: boolean}} problems */
+function attention({ items, total, joining }) {
+  if (!total && joining) return h("p", { class: "notice" }, "This node is still joining its cluster, so it cannot tell.");
   if (!total) return note("No problems found.");
   const now = place();
   const omitted = total - items.length;

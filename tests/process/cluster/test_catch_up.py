@@ -272,4 +272,5 @@ def test_a_waiting_node_gives_safe_advice_and_warns_of_writes(make_cluster):
     response = until(lambda: second.api.apply(route("early", "early.test", "web"), ack=None),
                      "the second node has synced too, and accepts a write").json()
     assert any("has not caught up" in warning for warning in response["warnings"])
+    assert second.ctl("problems", "--nagios", "-n", "default").returncode == 3, "it cannot know that all is well"
     assert not second.api.is_ready()
