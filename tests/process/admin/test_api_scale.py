@@ -11,6 +11,7 @@ import pytest
 from support.api import backend, documents, route
 from support.cluster import Cluster
 from support.origin import Origin
+from support.problems import await_no_problem, await_problem
 from support.size import sized
 from support.wait import SLOW, until
 
@@ -114,6 +115,23 @@ def test_sorted_lists_follow_health(node):
     until(lambda: node.api.get("backends", "b3")["status"]["down"], "the endpoint is down")
     assert (troubled(node), troubled(node, "backends")) == (["r0003"], ["b3"])
     node.api.apply(documents(backend("b3", "192.0.2.1:80")))
+
+
+def test_sorted_lists_follow_the_problems_of_endpoints(node):
+    """One of two endpoints is down, so no route's status changes."""
+    check = {"type": "Tcp", "interval": "100ms", "fall": 1}
+    with contextlib.closing(Origin("good")) as good:
+        with contextlib.closing(Origin("bad")) as bad:
+            node.api.apply(documents(*(backend(name, good.address, bad.address, healthCheck=check)
+                                       for name in ("b3", "shared"))))
+            until(lambda: troubled(node) == [], "earlier problems have ended", 60)
+        await_problem(node, "EndpointDown", f"default/{bad.address}")
+        assert get(node, "routes", troubled="true", sort="name")["total"] == COUNT - OWN_BACKENDS + 1
+        until(lambda: [item["code"] for item in get(node, "problems", namespace="default")["items"]] == ["EndpointDown"],
+              "one problem explains all routes")
+        node.api.apply(documents(*(backend(name, "192.0.2.1:80") for name in ("b3", "shared"))))
+        await_no_problem(node, "EndpointDown")
+        assert troubled(node) == []
 
 
 def test_scans_take_several_turns(node):

@@ -405,6 +405,12 @@ def test_a_namespace_token_sees_only_its_routes(cluster, page):
     sign_in(cluster, page, cluster.secure.token("shop", "viewer", "-n", "shop"))
     page.wait_text("#traffic", "last hour")
     page.wait_text("#attention", "No problems")
+    page.run("""window.realFetch = fetch;
+        window.fetch = (path, init) => (path.includes("v1/problems") ? Promise.reject(new Error()) : realFetch(path, init));
+        document.dispatchEvent(new Event("refresh"))""")
+    assert "No problems" not in page.wait_text("#attention", "Could not load")
+    page.run("window.fetch = realFetch, document.dispatchEvent(new Event('refresh'))")
+    page.wait_text("#attention", "No problems")
     page.wait_text("#totals", "1 Route")
     text = page.wait_text("body", "Namespace shop")
     assert not any(word in text for word in ("vault", "Shards", "Drain", "Could not")), text

@@ -116,6 +116,25 @@ def test_nagios(node):
     assert check(server=f"http://127.0.0.1:{free_port()}")[0] == 3
 
 
+def test_the_users_of_a_faulty_endpoint_are_troubled(node, make_origin):
+    dead, check = f"127.0.0.1:{free_port()}", {"type": "Tcp", "interval": "100ms", "fall": 1}
+    node.api.apply([backend("db", make_origin("db").address, dead, namespace="lab", healthCheck=check, allowNamespaces=["guest"]),
+                    route("own", "lab.test", "db", namespace="lab"),
+                    route("visit", "guest.test", namespace="guest", to=[{"backend": "db", "namespace": "lab"}])])
+    remedy = await_problem(node, "EndpointDown", f"lab/{dead}")["remedy"]
+    until(lambda: listed(node, "namespace=lab") == [("EndpointDown", "Endpoint", f"lab/{dead}")], "one is down")
+    assert [troubled(node, kind, "lab") for kind in ("routes", "backends", "endpoints")] == [["own"], ["db"], [f"db/{dead}"]]
+    assert "see skeinctl problems" in node.ctl("get", "routes", "--troubled", "-n", "lab").stdout
+    assert re.search(f"^Warning: EndpointDown, Endpoint lab/db/{dead}: .+\n  {re.escape(remedy)}$",
+                     node.ctl("explain", "http://lab.test/").stdout, re.M)
+    assert node.ctl("problems", "-n", "lab", "--nagios").returncode == 1
+
+    assert troubled(node, "routes", "guest") == ["visit"]
+    assert listed(node, "namespace=guest") == [("ObjectImpaired", "Route", "guest/visit")]
+    assert dead not in json.dumps(get(node, "namespace=guest"))
+    assert ("ObjectImpaired", "Route", "guest/visit") not in listed(node), "an admin sees the cause"
+
+
 def test_a_dead_node(make_cluster):
     first, second, third = cluster = make_cluster(3, workers=1).start()
     apply(cluster, route("lost", "lost.test", "gone"))

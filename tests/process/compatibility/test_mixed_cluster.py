@@ -154,6 +154,7 @@ def test_rolling_upgrade(tmp_path, make_cluster, show, version, size):
             clients.start()
             stack.callback(clients.stop)
         check_cluster("released")
+        assert version >= "0.6" or "needs 0.6 or later" in cluster[0].ctl("problems").stderr
         run(old_skeinctl, cluster[0], "backup", str(tmp_path / "backup.db"))
         (tmp_path / "export.yaml").write_text(run(old_skeinctl, cluster[0], "export"))
         before = {"backup": objects_of(cluster[0], version), "export": objects_of(cluster[0], version, (), UNEXPORTED)}
