@@ -4,6 +4,7 @@
 #include "node/control/problems/problems_int.h"
 
 #include "admin/server/show.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/module/control.h"
 #include "node/control/status/status.h"
@@ -84,13 +85,18 @@ static bool backend_has_problem(void *arg, const char *backend)
     }
     json_t *cache = problems->indexes->backends;
     const json_t *cached = json_object_get(cache, backend);
-    if (cached != NULL) {
-        return json_is_true(cached);
+    uint32_t slot = change_slot(backend); /* a change of its endpoints marks it */
+    const uint16_t slots[] = {(uint16_t)(slot >> 16), (uint16_t)slot};
+    if (cached != NULL &&
+        !change_marked_since(slots, ARRAY_LEN(slots),
+                             (uint64_t)json_integer_value(json_array_get(cached, 1)))) {
+        return json_is_true(json_array_get(cached, 0));
     }
     char id[OBJECT_ID_MAX + 1] = "";
     bool found = next_endpoint_record(problems, backend, id) != NULL;
-    if (json_object_size(cache) < BACKENDS_CACHED_MAX) {
-        (void)json_object_set_new(cache, backend, json_boolean(found));
+    if (cached != NULL || json_object_size(cache) < BACKENDS_CACHED_MAX) {
+        (void)json_object_set_new(cache, backend,
+                                  json_pack("[b,I]", found, (json_int_t)change_marks_now()));
     }
     return found;
 }
