@@ -274,7 +274,8 @@ static bool scan_table(struct summary_cache *cache, struct summary_scan *scan, u
                 refresh(&slice, scan->kind, summary);
             }
             scan->visit(scan->arg, *summary);
-            if (slice.work >= SLICE_WORK) {
+            /* A visit can be slow too, so each chunk reads the clock. */
+            if (slice.work >= SLICE_WORK || (at.item == 0 && time_mono_ns() >= end_ns)) {
                 (void)snprintf(scan->after, sizeof(scan->after), "%s",
                                summary_text(*summary, SUMMARY_ID));
                 return false;
