@@ -80,6 +80,7 @@ def cases():
         ([backend("b", ADDRESS, "127.0.0.1:10")], thing("Endpoint", "b/" + ADDRESS), True, None),
         ([], route("r", "a.example.test", "typo"), False, "Backend default/typo would not exist"),
         ([], [route("r", "a.example.test", "c"), backend("c", ADDRESS), backend("b")], False, None),
+        ([], route("r", "a.example.test", "b", auth={"basic": {"users": "# nobody"}}), False, "would get 401"),
         ([], route("late", "a.example.test", "typo"), False, None),
         ([route("s", "s.test", "b")], route("r", "s.test", "b"), False, "an older route"),
         ([backend("t", ADDRESS), tcp_route("t", free_port(), "t")], backend("t"), True, "(TcpRoute default/t)"),
