@@ -28,7 +28,7 @@ export const loadTraffic = (filter) => call("GET", query("v1/traffic", filter))
 export const required = (traffic) => (traffic.error ? Promise.reject(traffic.error) : traffic);
 
 /** @param {Traffic} traffic */
-const silentNodes = ({ nodes }) => nodes.filter(({ error }) => error);
+export const silentNodes = ({ nodes }) => nodes.filter(({ error }) => error);
 
 /**
  * Updates the figures and charts, and returns the notes that go below them.

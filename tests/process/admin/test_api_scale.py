@@ -127,7 +127,7 @@ def test_sorted_lists_follow_the_problems_of_endpoints(node):
             until(lambda: troubled(node) == [], "earlier problems have ended", 60)
         await_problem(node, "EndpointDown", f"default/{bad.address}")
         assert get(node, "routes", troubled="true", sort="name")["total"] == COUNT - OWN_BACKENDS + 1
-        until(lambda: [item["code"] for item in get(node, "problems", namespace="default")["items"]] == ["EndpointDown"],
+        until(lambda: [item["code"] for item in node.api.list("problems", "?namespace=default")] == ["EndpointDown"],
               "one problem explains all routes")
         node.api.apply(documents(*(backend(name, "192.0.2.1:80") for name in ("b3", "shared"))))
         await_no_problem(node, "EndpointDown")

@@ -406,7 +406,7 @@ def test_a_namespace_token_sees_only_its_routes(cluster, page):
     page.wait_text("#traffic", "last hour")
     page.wait_text("#attention", "No problems")
     page.run("""window.realFetch = fetch;
-        window.fetch = (path, init) => (path.includes("v1/problems") ? Promise.reject(new Error()) : realFetch(path, init));
+        window.fetch = (path, init) => (path.includes("problems") ? Promise.reject(Error()) : realFetch(path, init));
         document.dispatchEvent(new Event("refresh"))""")
     assert "No problems" not in page.wait_text("#attention", "Could not load")
     page.run("window.fetch = realFetch, document.dispatchEvent(new Event('refresh'))")

@@ -3,7 +3,6 @@
 With SKEIN_UPDATE_DOCS=1, test_the_guide_has_every_code rewrites the table in docs/guides/troubleshooting.md.
 """
 
-import contextlib
 import json
 import os
 import re
@@ -31,8 +30,10 @@ def fixture_node(module_site):
     web = site.closing(Origin("web"))
     site.apply(
         backend("web", web.address, namespace="shop"), backend("empty", namespace="shop"),
-        backend("zoned", web.address, namespace="shop", preferZone=True), route("good", "good.test", "web", namespace="shop"),
-        *(route(f"{name}{i}", f"{name}{i}.test", name, namespace="shop") for name in ("gone", "empty") for i in range(3)),
+        backend("zoned", web.address, namespace="shop", preferZone=True),
+        route("good", "good.test", "web", namespace="shop"),
+        *(route(f"{name}{i}", f"{name}{i}.test", name, namespace="shop")
+          for name in ("gone", "empty") for i in range(3)),
         route("foreign", "foreign.test", namespace="shop", to=[{"backend": "vault", "namespace": "bank"}]),
         backend("vault", namespace="bank"), route("lost", "lost.test", "gone", namespace="bank"))
     site.apply(route("second", "good.test", "web", namespace="shop"))
@@ -45,7 +46,8 @@ def get(node, query="", token=None, expect=200):
 
 
 def listed(node, query="", token=None):
-    return sorted((item["code"], item["subject"]["kind"], subject_of(item)) for item in get(node, query, token)["items"])
+    items = get(node, query, token)["items"]
+    return sorted((item["code"], item["subject"]["kind"], subject_of(item)) for item in items)
 
 
 def troubled(node, kind, namespace):
@@ -118,12 +120,14 @@ def test_nagios(node):
 
 def test_the_users_of_a_faulty_endpoint_are_troubled(node, make_origin):
     dead, check = f"127.0.0.1:{free_port()}", {"type": "Tcp", "interval": "100ms", "fall": 1}
-    node.api.apply([backend("db", make_origin("db").address, dead, namespace="lab", healthCheck=check, allowNamespaces=["guest"]),
+    node.api.apply([backend("db", make_origin("db").address, dead, namespace="lab", healthCheck=check,
+                            allowNamespaces=["guest"]),
                     route("own", "lab.test", "db", namespace="lab"),
                     route("visit", "guest.test", namespace="guest", to=[{"backend": "db", "namespace": "lab"}])])
-    remedy = await_problem(node, "EndpointDown", f"lab/{dead}")["remedy"]
+    remedy = await_problem(node, "EndpointDown", f"lab/{dead}", severity="Warning")["remedy"]
     until(lambda: listed(node, "namespace=lab") == [("EndpointDown", "Endpoint", f"lab/{dead}")], "one is down")
-    assert [troubled(node, kind, "lab") for kind in ("routes", "backends", "endpoints")] == [["own"], ["db"], [f"db/{dead}"]]
+    assert [troubled(node, kind, "lab") for kind in ("routes", "backends", "endpoints")] == [
+        ["own"], ["db"], [f"db/{dead}"]]
     assert "see skeinctl problems" in node.ctl("get", "routes", "--troubled", "-n", "lab").stdout
     assert re.search(f"^Warning: EndpointDown, Endpoint lab/db/{dead}: .+\n  {re.escape(remedy)}$",
                      node.ctl("explain", "http://lab.test/").stdout, re.M)
@@ -136,7 +140,7 @@ def test_the_users_of_a_faulty_endpoint_are_troubled(node, make_origin):
 
 
 def test_a_dead_node(make_cluster):
-    first, second, third = cluster = make_cluster(3, workers=1).start()
+    first, _, third = cluster = make_cluster(3, workers=1).start()
     apply(cluster, route("lost", "lost.test", "gone"))
     token = viewer(first, "team", "default")
     first.api.write("POST", "/v1/nodes/r2/drain", expect=(200, 201))
@@ -148,14 +152,16 @@ def test_a_dead_node(make_cluster):
 
     cron = first.ctl("problems", "-q")
     assert cron.returncode == 4 and "Node r3" in cron.stdout and "Notice" not in cron.stdout
-    assert first.ctl("problems", "-q", "--for", "1h").returncode == first.ctl("problems", "--token", token).returncode == 0
+    assert first.ctl("problems", "-q", "--for", "1h").returncode == 0
+    assert first.ctl("problems", "--token", token).returncode == 0
     nagios = first.ctl("problems", "--nagios", "--code", "NodeDown")
     assert nagios.returncode == 2 and nagios.stdout.startswith("SKEIN CRITICAL - NodeDown, Node r3: ")
 
     assert re.search(r"^nodes:\n(.+\n)+r3 .* dead", first.ctl("get", "--troubled").stdout, re.M)
     scoped = first.ctl("get", "--troubled", "--token", token)
     assert scoped.returncode == 0 and "lost" in scoped.stdout and "nodes:" not in scoped.stdout
-    assert [item["kind"] for item in json.loads(first.ctl("get", "--troubled", "-o", "json").stdout)["items"]] == ["Route"]
+    for_scripts = json.loads(first.ctl("get", "--troubled", "-o", "json").stdout)
+    assert [item["kind"] for item in for_scripts["items"]] == ["Route"]
 
 
 def test_the_guide_has_every_code():
