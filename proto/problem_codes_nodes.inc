@@ -38,3 +38,74 @@ X(DiskFull, DiskFull, CRITICAL, PROBLEM_IS_EVIDENT,
 X(DiskFailing, DiskFull, CRITICAL, PROBLEM_IS_EVIDENT,
   "Writes to the disk of a node fail or do not finish.",
   "Read the kernel's log, and repair or replace the disk of `node.dataDir`.")
+X(NodeReadOnly, NodeReadOnly, WARNING, 0, "A node serves, but refuses writes.",
+  "Follow the message. Until then, send writes to another node.")
+X(ClusterKeyRejected, NodeReadOnly, WARNING, 0,
+  "A peer rejects the cluster key of a node, so that node gets no changes.",
+  "Copy `cluster.keyFile` from a member, and send SIGHUP.")
+X(NodeNameTaken, NodeReadOnly, WARNING, 0, "Two running nodes have the same name.",
+  "Change `node.name` on one of them, and restart it.")
+X(NodeCrashed, NodeCrashed, WARNING, 0, "A node has crashed in the last ten minutes.",
+  "Report the crash, with the file in the folder `crashes` of `node.dataDir`.")
+X(CrashBlocked, CrashBlocked, CRITICAL, PROBLEM_IS_EVIDENT,
+  "A route, another object or HTTP/3 is blocked, because it made nodes crash or hang.",
+  "Edit or delete the object, and report the crash.")
+X(UpgradeFailed, UpgradeFailed, WARNING, 0,
+  "An in-place upgrade has failed in the last hour, and the previous process still serves.",
+  "Remove the cause that the message names, and upgrade again.")
+X(NodeOverloaded, NodeOverloaded, WARNING, 0,
+  "A node is out of connections, descriptors or handshakes. A flood by few clients is a notice.",
+  "Add nodes, or raise `listen.maxConnections` and the limit on open files. Ban flooding clients.")
+X(PortUnavailable, PortUnavailable, WARNING, 0,
+  "A node cannot open the port of a Listener, TcpRoute or UdpRoute, or one for HTTP/3.",
+  "Stop the program that has the port, or choose another port.")
+X(SettingsNotApplied, SettingsNotApplied, WARNING, 0,
+  "A node cannot activate the Settings, and uses the previous ones.",
+  "Correct the field that the message names, or undo the change with `skeinctl rollback`.")
+X(KernelFileHidden, KernelFileHidden, WARNING, 0,
+  "A node cannot read a file of the kernel that it needs.",
+  "Mount `/proc` for the node, and restart it.")
+X(AccessLogLost, AccessLogLost, WARNING, 0,
+  "A node loses access log lines. If it only cannot keep up, this is a notice.",
+  "Repair the file, the reader or the syslog server of `log.access`.")
+X(DeletionsWaiting, DeletionsWaiting, WARNING, 0,
+  "Objects are in quarantine, or their deletion awaits confirmation.",
+  "Review them with `skeinctl quarantine`.")
+X(ClusterFull, ClusterFull, WARNING, PROBLEM_IS_EVIDENT,
+  "The cluster has as many members as it can have.", "Stop some nodes, or split the cluster.")
+X(JoinUnanswered, JoinUnanswered, NOTICE, 0,
+  "An address of `cluster.join` does not resolve or respond.",
+  "Correct or remove the address, unless it is for a node that does not exist yet.")
+X(ShardUnderstaffed, ShardUnderstaffed, WARNING, PROBLEM_IS_EVIDENT,
+  "The hosts of a Shard have had no owner, or fewer than `owners`, for ten minutes.",
+  "Start or label more nodes for its `nodeSelector`, or lower `owners`.")
+X(VirtualAddressUnheld, VirtualAddressUnheld, CRITICAL, PROBLEM_IS_EVIDENT,
+  "No node holds a virtual address.",
+  "Follow the message. `skeinctl describe virtualaddress NAME` shows the state of each node.")
+X(VirtualAddressFault, VirtualAddressUnheld, WARNING, 0,
+  "A node has a problem with a virtual address, such as a failing command or a rejected rule.",
+  "Follow the message. `skeinctl describe virtualaddress NAME` shows the state of each node.")
+X(FailoverAtRisk, FailoverAtRisk, WARNING, 0,
+  "Virtual addresses would not survive the loss of their holder.",
+  "Start or forget the dead members, or let another node hold the address.")
+X(HeartbeatsLost, NodeDown, WARNING, 0,
+  "The heartbeats of virtual addresses do not pass between a running node and others.",
+  "Allow `cluster.beatBind` (UDP) and `cluster.bind` (TCP) between all nodes.")
+X(IssuerFailing, IssuerFailing, WARNING, PROBLEM_IS_EVIDENT,
+  "An ACME CA or the cluster CA issues no certificates.",
+  "Check the CA's status, the nodes' way to it, and `Settings.acme` or `Settings.clusterCa`.")
+X(DnsProviderFailing, DnsProviderFailing, WARNING, PROBLEM_IS_EVIDENT,
+  "A DNS provider of `Settings.acme` does not add or remove TXT records.",
+  "Check its server and credentials, or the program of `acme.dnsCommand`.")
+X(OrderFailing, OrderFailing, WARNING, PROBLEM_IS_EVIDENT,
+  "The order of a certificate for a route fails.",
+  "Point the host's DNS records at the cluster, and open ports 80 and 443 to the CA.")
+X(SignInFailing, SignInFailing, WARNING, 0,
+  "An OpenID provider does not respond, or rejects the client. Other failures are a notice.",
+  "Check the provider, the nodes' way to it, and `auth.oidc` of the route.")
+X(JwksFailing, JwksFailing, WARNING, PROBLEM_JOINS_STATUS,
+  "A node cannot fetch the keys of `auth.jwt.jwksFrom`. It keeps the previous ones for an hour.",
+  "Repair the Backend, or correct the `host` and `path` of `jwksFrom`.")
+X(TracingFailing, TracingFailing, WARNING, 0,
+  "The trace collector gets no spans. If a node only cannot keep up, this is a notice.",
+  "Repair the collector, or correct `Settings.tracing`.")

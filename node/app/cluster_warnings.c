@@ -11,6 +11,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/control/failover/vips.h"
+#include "node/control/module/findings.h"
 #include "node/control/ownership/blocked_ports.h"
 #include "node/proxy/api/proxy_datagrams.h"
 
@@ -270,6 +271,31 @@ json_t *cluster_warnings_op(void *ctx, bool refresh)
     }
     add_hidden_files(warnings);
     return warnings;
+}
+
+/* Empties the array. */
+static void report_first(json_t *sentences, enum problem_code code, const char *kind,
+                         const char *subject, struct findings *findings)
+{
+    const struct problem_finding finding = {.code = code, .kind = kind, .subject = subject};
+    if (json_array_size(sentences) > 0) {
+        findings_add(findings, &finding, "%s%s", json_string_value(json_array_get(sentences, 0)),
+                     json_array_size(sentences) > 1 ? "; `skeinctl cluster` lists more" : "");
+    }
+    (void)json_array_clear(sentences);
+}
+
+void cluster_warnings_problems(const struct node *node, struct findings *findings)
+{
+    json_t *sentences = json_array();
+    add_size_warning(node->control.core, sentences);
+    report_first(sentences, PROBLEM_ClusterFull, "Cluster", "members", findings);
+    join_list_problems(node, false, sentences);
+    report_first(sentences, PROBLEM_JoinUnanswered, "Cluster", "join", findings);
+    add_hidden_files(sentences);
+    report_first(sentences, PROBLEM_KernelFileHidden, "Node", node->control.settings->node_name,
+                 findings);
+    json_decref(sentences);
 }
 
 /* node->warnings maps each sentence of the last call to whether it has been logged. */

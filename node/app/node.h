@@ -46,6 +46,7 @@
 #include "node/net/open_sockets.h"
 #include "node/net/turns.h"
 #include "node/proxy/api/proxy.h"
+#include "proto/problem_code.h"
 #include "store/store.h"
 #include "store/writer.h"
 
@@ -307,14 +308,19 @@ extern const struct admin_ops node_admin_ops;
 /* reason says why not; when it is, what is wrong all the same, or "". */
 bool node_is_ready(const struct node *node, char *reason, size_t size);
 
+/* Describes what is wrong with a node that serves, or writes "". The result is PROBLEM_NONE also
+ * for the disk and the clock, whose problems every node finds. */
+enum problem_code readiness_limitation(const struct node *node, char *reason, size_t size);
+
 /* As admin_ops.restart_reason; ctx is the node. */
 const char *node_restart_reason(void *ctx);
 
-/* ---- node_problems.c and member_problems.c ---- */
+/* ---- node_problems.c, member_problems.c and link_problems.c ---- */
 
 /* As control->find_problems. */
 void node_find_problems(struct control *control, struct findings *findings);
 void member_problems(struct node *node, struct findings *findings);
+void link_problems(const struct node *node, struct findings *findings);
 
 /* ---- metrics.c ---- */
 
@@ -337,6 +343,9 @@ json_t *cluster_warnings_op(void *ctx, bool refresh);
 void cluster_warnings_tick(struct node *node);
 
 void cluster_warnings_metrics(const struct node *node, struct buf *out);
+
+/* Adds the warnings that are about no member or link. */
+void cluster_warnings_problems(const struct node *node, struct findings *findings);
 
 /*
  * What this node knows of every member, for people and for metrics: part of it from gossip, part

@@ -296,10 +296,36 @@ static void append_warning(const struct node *node, char *reason, size_t size)
     json_decref(warnings);
 }
 
-bool node_is_ready(const struct node *node, char *reason, size_t size)
+enum problem_code readiness_limitation(const struct node *node, char *reason, size_t size)
 {
     struct store_health disk;
     struct err_info err;
+    reason[0] = '\0';
+    if (!control_disk_is_writable(&node->control, &disk)) {
+        (void)snprintf(reason, size, "its disk is not writable: %s", disk.text);
+        return PROBLEM_NONE;
+    }
+    int rc = gossip_check_writes(node->control.core, &err);
+    if (rc != RC_OK) {
+        (void)snprintf(reason, size, "it is read-only: %s", err.text);
+        return rc != RC_CLOCK ? PROBLEM_NodeReadOnly : PROBLEM_NONE;
+    }
+    if (is_key_rejected(node)) {
+        (void)snprintf(reason, size,
+                       "a peer rejects its cluster key: it serves its stored configuration");
+        return PROBLEM_ClusterKeyRejected;
+    }
+    if (namesake(node) != NULL) {
+        char at[ADDR_TEXT_MAX];
+        (void)snprintf(reason, size, "the node at %s is named %s, too: rename one of them",
+                       addr_format(&namesake(node)->addr, at), node->control.settings->node_name);
+        return PROBLEM_NodeNameTaken;
+    }
+    return PROBLEM_NONE;
+}
+
+bool node_is_ready(const struct node *node, char *reason, size_t size)
+{
     const struct condition_fitness *fitness = &node->readiness.reported;
     if (node->cloned.problem != NULL) {
         (void)snprintf(reason, size, "%s", node->cloned.problem);
@@ -315,20 +341,7 @@ bool node_is_ready(const struct node *node, char *reason, size_t size)
             return !node->drain.drained;
         }
         /* Traffic does not need the disk, and one that all nodes share must not end it. */
-        reason[0] = '\0';
-        if (!control_disk_is_writable(&node->control, &disk)) {
-            (void)snprintf(reason, size, "its disk is not writable: %s", disk.text);
-        } else if (gossip_check_writes(node->control.core, &err) != RC_OK) {
-            (void)snprintf(reason, size, "it is read-only: %s", err.text);
-        } else if (is_key_rejected(node)) {
-            (void)snprintf(reason, size,
-                           "a peer rejects its cluster key: it serves its stored configuration");
-        } else if (namesake(node) != NULL) {
-            char at[ADDR_TEXT_MAX];
-            (void)snprintf(reason, size, "the node at %s is named %s, too: rename one of them",
-                           addr_format(&namesake(node)->addr, at),
-                           node->control.settings->node_name);
-        }
+        (void)readiness_limitation(node, reason, size);
         append_warning(node, reason, size);
         return true;
     case NODE_JOINING:

@@ -231,6 +231,8 @@ static void fail(struct node *node, const char *reason)
 {
     struct upgrade *upgrade = &node->upgrade;
     log_error("upgrade failed; this process keeps serving", "reason=\"%s\"", reason);
+    (void)err_set(&upgrade->failure, RC_IO, "%s", reason);
+    upgrade->failed_ms = time_mono_ms();
     const pid_t pids[] = {upgrade->launcher, upgrade->successor};
     for (size_t i = 0; i < ARRAY_LEN(pids); i++) {
         if (pids[i] > 0) {

@@ -58,6 +58,8 @@ struct upgrade {
     uint64_t stage_ms;
     uint64_t deadline_ms;
     uint64_t failures;
+    uint64_t failed_ms; /* these two describe the last failure */
+    struct err_info failure;
     bool passes_anycast;    /* the new process can adopt anycast addresses; 0.2 cannot */
     bool passes_forwarding; /* and bucket tables; 0.4 cannot */
     bool passes_udp_flows;  /* the new process adopts them */

@@ -9,6 +9,7 @@
 #include "node/base/timesrc.h"
 #include "node/proxy/api/proxy_bans.h"
 #include "node/proxy/api/proxy_datagrams.h"
+#include "node/proxy/api/proxy_faults.h"
 #include "node/proxy/base/cpu_count.h"
 #include "node/proxy/cache/cache_store.h"
 #include "node/proxy/exchange/filter_table.h"
@@ -486,10 +487,13 @@ void proxy_set_defaults(struct proxy *proxy, const struct proxy_defaults *defaul
 {
     struct settings *settings = NULL;
     struct err_info err = {0};
+    const struct proxy_fault fault = {PROBLEM_SettingsNotApplied, false, "Settings", "default"};
     if (settings_new(defaults, &proxy->catalog, &settings, &err) != RC_OK) {
         log_error("the previous settings remain in effect", "reason=\"%s\"", err.text);
+        proxy_fault_note(&fault, UINT32_MAX, "the previous ones remain in effect: %s", err.text);
         return;
     }
+    proxy_fault_end(&fault);
     span_exporter_set(proxy->spans, defaults->spec != NULL ? defaults->spec->tracing : NULL);
     proxy_cache_set_size(proxy, defaults->spec);
     if (proxy->next_settings != NULL) {
@@ -502,6 +506,13 @@ void proxy_set_defaults(struct proxy *proxy, const struct proxy_defaults *defaul
     }
     follow_access(proxy, defaults);
     proxy_reclaim(proxy);
+}
+
+void proxy_each_fault(struct proxy *proxy, proxy_fault_visit *visit, void *arg)
+{
+    access_log_note_faults(proxy->access_log);
+    span_exporter_visit_fault(proxy->spans, visit, arg);
+    proxy_faults_visit(visit, arg);
 }
 
 char *proxy_tracing_problem(struct proxy *proxy)

@@ -8,8 +8,17 @@ def subject_of(problem):
     return "/".join(filter(None, (subject.get("namespace"), subject["name"])))
 
 
+def _items(node, kind):
+    """Also takes a node of net/lab.py."""
+    if hasattr(node, "api"):
+        return node.api.list(kind)
+    status, body = node.call("GET", f"/v1/{kind}", timeout=60)
+    assert status == 200, body
+    return body["items"]
+
+
 def problems(node, code=None, subject=None):
-    return [problem for problem in node.api.list("problems")
+    return [problem for problem in _items(node, "problems")
             if code in (None, problem["code"]) and subject in (None, subject_of(problem))]
 
 
@@ -43,3 +52,9 @@ def await_only(node, *expected, timeout=60):
         return True
 
     until(is_exact, f"{node.name} lists only {expected}", timeout)
+
+
+def assert_no_incident(node, *excused):
+    """No incident has ever opened, except for these pairs of code and subject."""
+    opened = [item for item in _items(node, "incidents") if (item["code"], subject_of(item)) not in excused]
+    assert not opened, opened

@@ -293,6 +293,7 @@ MODULE(acme) = {
     .object_changed = acme_object_changed,
     .row_changed = acme_row_changed,
     .turn = acme_turn,
+    .problems = acme_problems,
     .status = acme_status,
     .explain = acme_explain,
     .metrics = acme_metrics,

@@ -224,12 +224,25 @@ struct acme_issuer {
     uint64_t renewal_pause_end_ms; /* monotonic */
 };
 
+/* What makes the orders of a route fail. */
+enum acme_cause {
+    ACME_CAUSE_HOST,
+    ACME_CAUSE_ACCOUNT,
+    ACME_CAUSE_CA, /* it fails orders, although the account works */
+    ACME_CAUSE_CLUSTER_CA,
+    ACME_CAUSE_DNS_PROVIDER,
+    ACME_CAUSES,
+};
+
 /* A route with tls.acme or tls.clusterCa. */
 struct acme_route {
     UT_hash_handle hh;
     struct agenda_entry changed;
     char *namespace_;
     Skein__RouteAcmeStatus__State state; /* as counted in route_counts */
+    char *error; /* with the state Failed; the route is then in acme->failing[cause] */
+    enum acme_cause cause;
+    struct acme_route *prev, *next;
     bool uses_cluster_ca;
     bool orders_address; /* it has tls.acme, and an IP address among its hosts */
     char id[];
@@ -256,6 +269,7 @@ struct acme {
     struct agenda cleanups; /* hosts, by Unix time */
     struct agenda queues[ACME_WORK_NONE];
     uint64_t route_counts[SKEIN__ROUTE_ACME_STATUS__STATE__Blocked + 1];
+    struct acme_route *failing[ACME_CAUSES];
     size_t account_users;
     size_t address_routes; /* with orders_address */
     json_t *slow_round;    /* {namespace: true} for those that have had their slow order */
@@ -434,10 +448,12 @@ void acme_take_over(struct acme *acme);
 
 /* ---- report.c ---- */
 
-/* The state of the route's host that needs the most attention. */
-Skein__RouteAcmeStatus__State acme_route_state(const struct acme *acme, const char *route_id);
+/* Sets the route's state and error to those of its host that needs the most attention. */
+void acme_route_update(struct acme *acme, struct acme_route *route);
+void acme_route_clear_error(struct acme *acme, struct acme_route *route);
 
 /* Hooks of the module. */
+void acme_problems(void *self, struct findings *findings);
 void acme_status(const void *self, const struct object *object);
 void acme_explain(const void *self, json_t *explanation);
 void acme_metrics(const void *self, struct buf *out);

@@ -108,6 +108,7 @@ void acme_route_changed(struct acme *acme, const char *id, const Skein__RouteSpe
     if (spec == NULL || !acme_is_requested(spec)) {
         if (route != NULL) {
             acme->route_counts[route->state]--;
+            acme_route_clear_error(acme, route);
             agenda_clear(&acme->changed_routes, &route->changed);
             HASH_DEL(acme->routes, route);
             mem_free(route->namespace_);
@@ -141,7 +142,7 @@ static void examine_route(struct acme *acme, struct acme_route *route)
         }
     }
     acme->route_counts[route->state]--;
-    route->state = acme_route_state(acme, route->id);
+    acme_route_update(acme, route);
     acme->route_counts[route->state]++;
 }
 

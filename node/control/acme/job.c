@@ -314,6 +314,9 @@ static json_t *set_order_retry(const struct acme_job *job, uint64_t delay_ms)
     if ((is_limited || is_temporary) && !job->has_dns_error && job->issuer == job->acme->issuers) {
         field_set_number(retry, "firstCaFailed", 1);
     }
+    if (job->has_provider_error) {
+        field_set_number(retry, "providerFailed", 1);
+    }
     bool is_outage =
         is_temporary && (field_number(retry, "failures") > 1 || asked_ms > LONG_PAUSE_MS);
     if (is_limited || is_outage) {

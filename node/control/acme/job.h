@@ -37,9 +37,10 @@ struct acme_job {
     bool is_exempt;       /* from the quota */
     bool is_prepaid;
     bool uses_dns;
-    bool may_skip_dns;   /* another type of challenge may be tried first */
-    bool is_first_write; /* no earlier attempt can have written the TXT value */
-    bool has_dns_error;  /* the order has failed before the CA validated anything */
+    bool may_skip_dns;       /* another type of challenge may be tried first */
+    bool is_first_write;     /* no earlier attempt can have written the TXT value */
+    bool has_dns_error;      /* the order has failed before the CA validated anything */
+    bool has_provider_error; /* that was because the TXT value could not be written */
     char *route_id;
     char *host;
     const char *challenge; /* the type for a new order */

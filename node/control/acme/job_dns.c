@@ -35,6 +35,7 @@ static bool has_failed(struct acme_job *job, enum acme_dns_step step)
     }
     job->acme->dns_errors[step]++;
     job->has_dns_error = true;
+    job->has_provider_error = step == ACME_DNS_UPDATE;
     job_fail_order(job);
     return true;
 }

@@ -33,6 +33,7 @@
  * retry.otherAt is when the other CA may get the host's order, and retry.isLong means that the CA
  * has asked the account for a long pause, or has not responded in time.
  * After retry.firstCaFailed, a few orders cost the namespace nothing; `prepaid` counts them.
+ * retry.providerFailed means that the DNS provider has not written the TXT value.
  * retry.validation maps challenge types to their last errors.
  *
  * Version 0.2 keeps members that it does not know, and ignores records without `host`.

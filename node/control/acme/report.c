@@ -5,13 +5,17 @@
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme.h"
+#include "node/control/module/findings.h"
 #include "node/control/status/status.h"
+
+#include <utlist.h>
 
 struct progress {
     Skein__RouteAcmeStatus__State state;
     const char *error; /* NULL: none */
     uint64_t next_ms;  /* 0: now or never */
     uint64_t failures;
+    enum acme_cause cause; /* of the state Failed */
 };
 
 static const char *error_of(const json_t *record)
@@ -41,6 +45,16 @@ static void add_waits(const struct acme *acme, const struct acme_target *target,
     progress->error = progress->error != NULL ? progress->error : cause;
 }
 
+/* A rate limit may concern only the host's domain. */
+static enum acme_cause cause_of_order(const json_t *retry)
+{
+    if (field_exists(retry, "providerFailed")) {
+        return ACME_CAUSE_DNS_PROVIDER;
+    }
+    bool is_outage = field_exists(retry, "firstCaFailed") && !field_exists(retry, "retryAfter");
+    return is_outage ? ACME_CAUSE_CA : ACME_CAUSE_HOST;
+}
+
 static struct progress progress_of(const struct acme *acme, const struct acme_target *target)
 {
     uint64_t now_ms = time_wall_ms();
@@ -53,11 +67,14 @@ static struct progress progress_of(const struct acme *acme, const struct acme_ta
                                  .next_ms = target->renew_ms};
     }
     struct progress progress = {.error = text_at_or(target->record, "signing.error", NULL),
-                                .next_ms = target->start_ms != UINT64_MAX ? target->start_ms : 0};
+                                .next_ms = target->start_ms != UINT64_MAX ? target->start_ms : 0,
+                                .cause = ACME_CAUSE_CLUSTER_CA};
     if (target->issuer != NULL) {
         const json_t *account = acme_account(acme, target->issuer);
         const json_t *failed = error_of(account) != NULL ? account : target->record;
         progress.error = error_of(failed);
+        progress.cause = failed == account ? ACME_CAUSE_ACCOUNT
+                                           : cause_of_order(json_object_get(failed, "retry"));
         progress.failures = field_number(json_object_get(failed, "retry"), "failures");
         if (target->start_ms == UINT64_MAX) {
             progress.next_ms =
@@ -283,7 +300,15 @@ void acme_explain(const void *self, json_t *explanation)
     message_free(&status->base);
 }
 
-Skein__RouteAcmeStatus__State acme_route_state(const struct acme *acme, const char *route_id)
+void acme_route_clear_error(struct acme *acme, struct acme_route *route)
+{
+    if (route->error != NULL) {
+        DL_DELETE(acme->failing[route->cause], route);
+        MEM_FREE(route->error);
+    }
+}
+
+void acme_route_update(struct acme *acme, struct acme_route *route)
 {
     static const int urgency[] = {
         [SKEIN__ROUTE_ACME_STATUS__STATE__Issued] = 0,
@@ -291,15 +316,73 @@ Skein__RouteAcmeStatus__State acme_route_state(const struct acme *acme, const ch
         [SKEIN__ROUTE_ACME_STATUS__STATE__Blocked] = 2,
         [SKEIN__ROUTE_ACME_STATUS__STATE__Failed] = 3,
     };
-    const Skein__RouteSpec *spec = acme_route_spec(acme, route_id);
-    Skein__RouteAcmeStatus__State worst = SKEIN__ROUTE_ACME_STATUS__STATE__Issued;
-    for (size_t number = 0; number <= spec->n_aliases; number++) {
+    const Skein__RouteSpec *spec = acme_route_spec(acme, route->id);
+    acme_route_clear_error(acme, route);
+    route->state = SKEIN__ROUTE_ACME_STATUS__STATE__Issued;
+    for (size_t number = 0; number <= spec->n_aliases && route->error == NULL; number++) {
         struct acme_target target;
-        acme_target_of(acme, route_id, acme_host_at(spec, number), &target);
-        Skein__RouteAcmeStatus__State state = progress_of(acme, &target).state;
-        worst = urgency[state] > urgency[worst] ? state : worst;
+        acme_target_of(acme, route->id, acme_host_at(spec, number), &target);
+        const struct progress progress = progress_of(acme, &target);
+        if (urgency[progress.state] > urgency[route->state]) {
+            route->state = progress.state;
+        }
+        if (progress.state == SKEIN__ROUTE_ACME_STATUS__STATE__Failed) {
+            route->error = mem_printf("%s: %.300s", target.host, progress.error);
+            route->cause = progress.cause;
+            DL_APPEND(acme->failing[route->cause], route);
+        }
     }
-    return worst;
+}
+
+/* The routes that a service fails are one problem. The CA may be right to fail a single one. */
+static void find_failing_routes(const struct acme *acme, struct findings *findings)
+{
+    static const struct problem_finding services[ACME_CAUSES] = {
+        [ACME_CAUSE_CA] = {.code = PROBLEM_IssuerFailing, .kind = "Cluster", .subject = "acme"},
+        [ACME_CAUSE_CLUSTER_CA] = {.code = PROBLEM_IssuerFailing,
+                                   .kind = "Cluster",
+                                   .subject = "clusterCa"},
+        [ACME_CAUSE_DNS_PROVIDER] = {.code = PROBLEM_DnsProviderFailing,
+                                     .kind = "Settings",
+                                     .subject = "default"},
+    };
+    for (enum acme_cause cause = 0; cause < ACME_CAUSES; cause++) {
+        const struct acme_route *route = cause != ACME_CAUSE_ACCOUNT ? acme->failing[cause] : NULL;
+        if (route != NULL && cause != ACME_CAUSE_HOST &&
+            (cause != ACME_CAUSE_CA || route->next != NULL)) {
+            findings_add(findings, &services[cause], "orders fail, such as that for %s",
+                         route->error);
+            continue;
+        }
+        for (; route != NULL; route = route->next) {
+            const struct problem_finding finding = {
+                .code = PROBLEM_OrderFailing, .kind = "Route", .subject = route->id};
+            findings_add(findings, &finding, "no certificate is issued for %s", route->error);
+        }
+    }
+}
+
+void acme_problems(void *self, struct findings *findings)
+{
+    const struct acme *acme = self;
+    for (size_t i = 0; acme->config != NULL && i < acme->issuer_count; i++) {
+        const char *error = error_of(acme_account(acme, &acme->issuers[i]));
+        const struct problem_finding finding = {
+            .code = PROBLEM_IssuerFailing,
+            .kind = "Cluster",
+            .subject = i == 0 ? "acme" : "acme.fallback",
+            .severity = acme->account_users > 0 ? SEVERITY_WARNING : SEVERITY_NOTICE};
+        if (error != NULL) {
+            findings_add(findings, &finding, "%s", error);
+        }
+    }
+    find_failing_routes(acme, findings);
+    const char *error = summarize_txt(acme).error;
+    if (error != NULL) {
+        const struct problem_finding finding = {
+            .code = PROBLEM_DnsProviderFailing, .kind = "Settings", .subject = "default"};
+        findings_add(findings, &finding, "a TXT value cannot be removed: %s", error);
+    }
 }
 
 static void challenge_metrics(const struct acme *acme, struct buf *out)

@@ -566,12 +566,17 @@ static char *twin_problem(const struct shards *shards, const struct shard *shard
     return NULL;
 }
 
+char *shard_owner_problem(const struct shard *shard, const struct owner_view *view)
+{
+    return shard->node_count == 0 ? node_problem(shard, view) : owner_problem(shard);
+}
+
 char *shard_problem(const struct shards *shards, const struct shard *shard,
                     const struct owner_view *view, size_t idx)
 {
     char *texts[] = {
-        soundness_problem(shard), node_problem(shard, view),   owner_problem(shard),
-        route_problem(shard),     twin_problem(shards, shard), shard_zone_problem(shard, view),
+        soundness_problem(shard),    shard_owner_problem(shard, view), route_problem(shard),
+        twin_problem(shards, shard), shard_zone_problem(shard, view),
     };
     char *found = NULL;
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {

@@ -118,6 +118,9 @@ bool shards_moved(const struct shards *shards, size_t idx, uint64_t key);
 /* A hash of what placement depends on: equal on nodes that place alike. */
 uint64_t shards_hash(const struct shards *shards, const struct owner_view *view);
 
+/* Why its hosts have no owner or too few (mem_free), or NULL. */
+char *shard_owner_problem(const struct shard *shard, const struct owner_view *view);
+
 /* The idx-th problem of a shard as a text (mem_free); NULL: there are no more. */
 char *shard_problem(const struct shards *shards, const struct shard *shard,
                     const struct owner_view *view, size_t idx);

@@ -18,6 +18,7 @@
 #include "node/control/config/settings.h"
 #include "node/control/crash/crash_handler.h"
 #include "node/control/crash/crash_report.h"
+#include "node/control/module/findings.h"
 #include "node/control/module/module.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy.h"
@@ -34,6 +35,7 @@
 enum {
     BLOCKS_MAX = CRASH_HISTORY_MAX / CRASH_LIMIT,
     RESTART_AGE_MS = 10 * 1000,
+    CRASH_SHOWN_MS = 10 * 60 * 1000,
     START_LOOP_MS = 20 * 60 * 1000, /* covers three starts at the longest backoff of Kubernetes */
 };
 
@@ -501,6 +503,48 @@ void crash_guard_warnings(const struct crash_guard *guard, json_t *warnings)
     }
 }
 
+static char *describe_http3_block(const struct block *block)
+{
+    char until[TIME_TEXT_MAX];
+    return mem_printf("HTTP/3 is blocked until %s or until Settings are edited, because it crashed "
+                      "nodes three times in five minutes; clients use TCP",
+                      time_format_wall(block->until_ms, until));
+}
+
+static void crash_guard_problems(void *self, struct findings *findings)
+{
+    const struct crash_guard *guard = self;
+    struct problem_finding finding = {.code = PROBLEM_NodeCrashed,
+                                      .kind = "Node",
+                                      .subject = guard->control->settings->node_name};
+    if (guard->own_crash_ms != 0 && time_wall_ms() < guard->own_crash_ms + CRASH_SHOWN_MS) {
+        char at[TIME_TEXT_MAX];
+        findings_add(findings, &finding, "it crashed at %s",
+                     time_format_wall(guard->own_crash_ms, at));
+    }
+    for (size_t i = 0; i < guard->blocks->count; i++) {
+        const struct block *block = &guard->blocks->items[i];
+        bool is_route_block = !is_http3(block->kind);
+        char *text = is_route_block ? describe_block(block) : describe_http3_block(block);
+        finding = (struct problem_finding){.code = PROBLEM_CrashBlocked,
+                                           .kind = block->kind->name,
+                                           .subject = block->id,
+                                           .severity = is_route_block ? SEVERITY_CRITICAL
+                                                                      : SEVERITY_WARNING};
+        findings_add(findings, &finding, "%s", text);
+        mem_free(text);
+    }
+    json_t *names = guard->stand_ins;
+    for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
+        const char *name = json_object_iter_key(at);
+        char *kind = mem_strndup(name, strcspn(name, " "));
+        finding = (struct problem_finding){
+            .code = PROBLEM_CrashBlocked, .kind = kind, .subject = name + strlen(kind) + 1};
+        findings_add(findings, &finding, "it " STAND_IN_TEXT);
+        mem_free(kind);
+    }
+}
+
 static void crash_guard_status(const void *self, const struct object *object)
 {
     const struct crash_guard *guard = self;
@@ -508,11 +552,7 @@ static void crash_guard_status(const void *self, const struct object *object)
     bool is_blocked =
         block != NULL || (is_route(object->kind) && object_is_stand_in(&object->message->base));
     if (block != NULL && is_http3(object->kind)) {
-        char until[TIME_TEXT_MAX];
-        status_warn(object, mem_printf("HTTP/3 is blocked until %s or until Settings are edited, "
-                                       "because it crashed nodes three times in five minutes; "
-                                       "clients use TCP",
-                                       time_format_wall(block->until_ms, until)));
+        status_warn(object, describe_http3_block(block));
     } else if (is_blocked && object->kind->descriptor == &skein__route__descriptor) {
         Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
         add_block(block, &status->problems, &status->n_problems, &status->blocked_until);
@@ -637,6 +677,7 @@ MODULE(crash_guard) = {
     .fact_changed = crash_guard_heard,
     .fact_topic = FACT_CRASHES,
     .members_changed = crash_guard_members_changed,
+    .problems = crash_guard_problems,
     .status = crash_guard_status,
     .explain = crash_guard_explain,
     .metrics = crash_guard_metrics,

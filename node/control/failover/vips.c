@@ -586,6 +586,7 @@ MODULE(vips) = {
     .fact_topic = FACT_VIP,
     .members_changed = vips_touch,
     .turn = vips_on_turn,
+    .problems = vips_problems,
     .metrics = vips_metrics,
     .detach = vips_stop,
     .free = vips_free,

@@ -339,5 +339,6 @@ const char *vips_problem_text(const struct vips *vips, const struct vip_entry *e
 
 /* Hooks of the module. */
 void vips_metrics(const void *self, struct buf *out);
+void vips_problems(void *self, struct findings *findings);
 
 #endif

@@ -6,6 +6,7 @@
 #include "node/control/cluster/facts.h"
 #include "node/control/cluster/membership.h"
 #include "node/control/failover/vips_int.h"
+#include "node/control/module/findings.h"
 #include "node/control/status/status.h"
 
 #include <stdio.h>
@@ -308,20 +309,9 @@ char *vips_heartbeat_warning(const struct vips *vips)
     return NULL;
 }
 
-void vips_status(struct vips *vips, const struct object *object)
+static void fill_status(const struct vips *vips, const struct vip_entry *entry,
+                        Skein__VirtualAddressStatus *status)
 {
-    const struct vip_entry *entry = vips_set_named(&vips->set, object->id);
-    Skein__VirtualAddressStatus *status = mem_new(sizeof(*status));
-    skein__virtual_address_status__init(status);
-    message_free(object->message->status);
-    object->message->status = &status->base;
-    if (entry == NULL) {
-        status->problem =
-            mem_strdup(vips->set.left_out > 0 ? "the limit on virtual addresses is exceeded"
-                                              : "it has not been evaluated yet, or spec.address is "
-                                                "not valid on this node's version");
-        return;
-    }
     struct seen seen = {0};
     char name[VIPS_NAME_MAX];
     if (!entry->anycast) {
@@ -359,6 +349,134 @@ void vips_status(struct vips *vips, const struct object *object)
     }
     if (entry->is_shared) {
         vips_share_warnings(vips, entry, seen.deaf, status);
+    }
+}
+
+void vips_status(struct vips *vips, const struct object *object)
+{
+    const struct vip_entry *entry = vips_set_named(&vips->set, object->id);
+    Skein__VirtualAddressStatus *status = mem_new(sizeof(*status));
+    skein__virtual_address_status__init(status);
+    message_free(object->message->status);
+    object->message->status = &status->base;
+    if (entry == NULL) {
+        status->problem =
+            mem_strdup(vips->set.left_out > 0 ? "the limit on virtual addresses is exceeded"
+                                              : "it has not been evaluated yet, or spec.address is "
+                                                "not valid on this node's version");
+        return;
+    }
+    fill_status(vips, entry, status);
+}
+
+/* ---- problems ---- */
+
+/* The message of an address without a holder is that of its status. */
+static void find_vacancy(const struct vips *vips, const struct vip_entry *entry,
+                         struct problem_finding finding, struct findings *findings)
+{
+    Skein__VirtualAddressStatus *status = mem_new(sizeof(*status));
+    skein__virtual_address_status__init(status);
+    fill_status(vips, entry, status);
+    finding.code = PROBLEM_VirtualAddressUnheld;
+    if (entry->is_duplicate || vips->control->settings->isolated) {
+        finding.severity = SEVERITY_NOTICE;
+    }
+    if (status->owner == NULL && status->n_holders == 0) {
+        findings_add(findings, &finding, "%s", status->problem);
+    }
+    message_free(&status->base);
+}
+
+/* Whether no member is drained, stopped, dead or joining, which would explain a missing standby. */
+static bool are_all_ready(const struct gossip *core)
+{
+    for (size_t i = 0; i < gossip_member_count(core); i++) {
+        if (gossip_member_at(core, i)->state != MEMBER_ALIVE || !gossip_member_at(core, i)->ready) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A holder that most members do not hear is itself the cause. */
+static void find_deafness(const struct vips *vips, struct claim_deaf deaf, size_t up,
+                          struct findings *findings)
+{
+    bool is_own = deaf.count > 1 && 2 * (size_t)deaf.count > up - 1;
+    const struct gossip_member *member =
+        member_with_id(vips->control->core, is_own ? vips->self : deaf.member);
+    if (member != NULL && member->ready && member->state == MEMBER_ALIVE) {
+        const struct problem_finding finding = {
+            .code = PROBLEM_HeartbeatsLost, .kind = "Node", .subject = member->name};
+        findings_add(findings, &finding, "%s",
+                     is_own ? "most members do not acknowledge its heartbeats"
+                            : "it does not acknowledge heartbeats or votes");
+    }
+}
+
+static void find_as_holder(const struct vips *vips, const struct vip_entry *entry,
+                           struct vips_census census, struct problem_finding finding,
+                           struct findings *findings)
+{
+    struct seen seen;
+    see(vips, entry, &seen);
+    const struct beat_share_view *view =
+        entry->is_shared ? vips_share_view(vips, entry->key) : NULL;
+    for (size_t i = 0; view != NULL && i < view->table.port_count; i++) {
+        const struct share_port *port = &view->table.ports[i];
+        char name[VIPS_NAME_MAX];
+        if (port->state > SHARE_PROBING && port->state <= SHARE_NO_REPLY) {
+            findings_add(findings, &finding,
+                         "the holder serves port %u alone, because it is blocked on %s",
+                         port->port.number, vips_member_name(vips, port->node, name));
+        }
+    }
+    if (seen.deaf.count > 0) {
+        find_deafness(vips, seen.deaf, census.up, findings);
+        return;
+    }
+    char *obstacle = vips_is_at_risk(entry, census) ? NULL : failover_obstacle(vips, entry, &seen);
+    if (obstacle != NULL) {
+        finding.code = PROBLEM_FailoverAtRisk;
+        finding.severity = are_all_ready(vips->control->core) ? SEVERITY_WARNING : SEVERITY_NOTICE;
+        findings_add(findings, &finding, "%s", obstacle);
+        mem_free(obstacle);
+    }
+}
+
+void vips_problems(void *self, struct findings *findings)
+{
+    const struct vips *vips = self;
+    struct vips_census census = vips_census(vips);
+    for (size_t i = 0; i < vips->set.count; i++) {
+        const struct vip_entry *entry = &vips->set.entries[i];
+        struct problem_finding finding = {
+            .code = PROBLEM_VirtualAddressFault, .kind = "VirtualAddress", .subject = entry->id};
+        if (entry->state.holders == 0) {
+            find_vacancy(vips, entry, finding, findings);
+        } else if (entry->view.holds && !entry->anycast) {
+            find_as_holder(vips, entry, census, finding, findings);
+        }
+        char text[VIPS_PROBLEM_MAX];
+        if (entry->problem[0] == '\0' && vips_problem_text(vips, entry, text)[0] != '\0') {
+            /* The first two follow from a drain, and NodeCutOff names a silent gateway. */
+            if (entry->view.problem == CLAIM_NO_CANDIDATE || vips_is_last_holder(vips, entry) ||
+                entry->state.gateway == GATEWAY_SILENT) {
+                finding.severity = SEVERITY_NOTICE;
+            }
+            findings_add(findings, &finding, "%s", text);
+        }
+    }
+    char *risk = vips_majority_warning(vips);
+    if (risk != NULL) {
+        const struct problem_finding finding = {
+            .code = PROBLEM_FailoverAtRisk,
+            .kind = "Cluster",
+            .subject = "majority",
+            .severity = census.up < census.members ? SEVERITY_WARNING : SEVERITY_NOTICE};
+        findings_add(findings, &finding, "%s", risk);
+        mem_free(risk);
     }
 }
 

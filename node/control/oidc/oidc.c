@@ -7,7 +7,9 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
+#include "node/base/url.h"
 #include "node/control/keys/keyring.h"
+#include "node/control/module/findings.h"
 #include "node/control/module/module.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/status/status.h"
@@ -25,7 +27,7 @@
  */
 
 enum { PROBE_MS = 30000, SHOW_MS = 10 * 60000, PROBES_PER_TICK = 64, LOG_BURST = 5 };
-enum { REPORT_INTERVAL_MS = 1000 };
+enum { REPORT_INTERVAL_MS = 1000, OUTAGE_MS = 2 * 60000 };
 
 struct oidc_problem {
     char *route;
@@ -33,6 +35,11 @@ struct oidc_problem {
     bool probes;      /* at due_ms; otherwise the report expires then */
     uint64_t due_ms;
     uint64_t next_report_ms; /* any visitor can cause an OIDC_REPORT, each with another text */
+    char *text;              /* of the report */
+    char *outage;            /* the last failure that no visitor can cause, or NULL */
+    char *provider;          /* with it: "namespace/host" */
+    uint64_t outage_ms;
+    bool is_confirmed; /* a single failed sign-in may be chance */
     UT_hash_handle hh;
 };
 
@@ -59,6 +66,9 @@ static void forget(struct oidc *oidc, struct oidc_problem *problem)
 {
     HASH_DEL(oidc->problems, problem);
     mem_free(problem->route);
+    mem_free(problem->text);
+    mem_free(problem->outage);
+    mem_free(problem->provider);
     mem_free(problem);
 }
 
@@ -87,7 +97,9 @@ static void oidc_problems_note(struct oidc *oidc, const struct oidc_record *requ
         problem->is_outdated = false;
         problem->probes = operation == OIDC_DISCOVER;
         problem->due_ms = time_mono_ms() + (problem->probes ? PROBE_MS : SHOW_MS);
-        publish(oidc, route, result->texts[OIDC_RESULT_ERROR]);
+        mem_free(problem->text);
+        problem->text = mem_strdup(result->texts[OIDC_RESULT_ERROR]);
+        publish(oidc, route, problem->text);
         if (log_limit_pass(&limit, LOG_BURST, &suppressed)) {
             log_warn("a request to an OpenID provider failed", "route=%s reason=\"%s\" more=%u",
                      route, result->texts[OIDC_RESULT_ERROR], suppressed);
@@ -99,7 +111,45 @@ static void oidc_problems_note(struct oidc *oidc, const struct oidc_record *requ
     }
 }
 
+/* Call it after oidc_problems_note. The routes of a namespace share the problem of a provider. */
+static void note_outage(struct oidc *oidc, const struct provider_job *job)
+{
+    struct oidc_problem *problem = find(oidc, job->request->texts[OIDC_REQUEST_ROUTE], false);
+    struct url_origin issuer;
+    if (problem == NULL || oidc_route_of(oidc, job->request) == NULL ||
+        !url_origin_parse(job->spec->issuer, &issuer)) {
+        return;
+    }
+    problem->is_confirmed =
+        job->request->numbers[OIDC_REQUEST_OPERATION] == OIDC_DISCOVER ||
+        (problem->outage != NULL && time_mono_ms() < problem->outage_ms + SHOW_MS);
+    problem->outage_ms = time_mono_ms();
+    mem_free(problem->outage);
+    mem_free(problem->provider);
+    problem->outage = mem_strdup(job->result->texts[OIDC_RESULT_ERROR]);
+    problem->provider = mem_printf("%s/%s", job->namespace_, issuer.host);
+}
+
 /* Hooks of the module. */
+static void oidc_find_problems(void *self, struct findings *findings)
+{
+    const struct oidc *oidc = self;
+    for (const struct oidc_problem *at = oidc->problems; at != NULL; at = at->hh.next) {
+        struct problem_finding finding = {.code = PROBLEM_SignInFailing,
+                                          .kind = "Route",
+                                          .subject = at->route,
+                                          .severity = SEVERITY_NOTICE};
+        if (at->outage != NULL && at->is_confirmed && time_mono_ms() < at->outage_ms + OUTAGE_MS) {
+            finding.kind = "OpenIdProvider";
+            finding.subject = at->provider;
+            finding.severity = SEVERITY_WARNING;
+            findings_add(findings, &finding, "%s", at->outage);
+        } else if (at->text != NULL) {
+            findings_add(findings, &finding, "%s", at->text);
+        }
+    }
+}
+
 static void oidc_object_changed(void *self, const struct objects_change *change)
 {
     struct oidc *oidc = self;
@@ -112,6 +162,8 @@ static void oidc_object_changed(void *self, const struct objects_change *change)
     struct oidc_problem *problem = find(oidc, object->id, is_own);
     if (problem != NULL) {
         problem->is_outdated = true;
+        MEM_FREE(problem->text);
+        MEM_FREE(problem->outage);
         problem->probes = is_own;
         problem->due_ms = 0;
     }
@@ -313,6 +365,9 @@ static void finish_job(struct oidc *oidc, struct provider_job *job)
     if (oidc->is_serving) {
         oidc_problems_note(oidc, job->request, job->result);
     }
+    if (oidc->is_serving && job->is_outage) {
+        note_outage(oidc, job);
+    }
     job->done(job->arg, job->result);
     mem_wipe(secret, secret != NULL ? strlen(secret) : 0);
     message_free(&job->spec->base);
@@ -479,6 +534,7 @@ MODULE(oidc) = {
     .object_changed = oidc_object_changed,
     .tick = oidc_tick,
     .ticks_when_retired = true,
+    .problems = oidc_find_problems,
     .status = oidc_status,
     .metrics = oidc_metrics,
     .stop = oidc_stop,

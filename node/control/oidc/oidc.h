@@ -41,6 +41,7 @@ struct provider_job {
     bool is_restricted; /* a forward proxy must not choose the provider's address */
     struct oidc_record *request;
     struct oidc_record *result;
+    bool is_outage; /* the job has failed in a way that no visitor can cause */
     void (*done)(void *arg, struct oidc_record *result); /* for the submitter */
     void *arg;
     struct provider_job *prev, *next;

@@ -68,6 +68,12 @@ static bool fail(struct provider_task *task, enum oidc_outcome outcome, const ch
     return true;
 }
 
+static bool fail_document(struct provider_task *task, const struct provider_document *document)
+{
+    task->job->is_outage = true;
+    return fail(task, OIDC_FAILED, document->error.text);
+}
+
 /* Some providers repeat the credential that they refuse. */
 static void quote_error(const struct provider_task *task, char out[OIDC_QUOTE_SIZE])
 {
@@ -98,6 +104,9 @@ static bool fail_transfer(struct provider_task *task, const char *what)
 {
     struct err_info err;
     char quote[OIDC_QUOTE_SIZE];
+    const struct fetch *fetch = &task->transfer.fetch;
+    /* A malformed code makes some providers respond with 500, or with a large error page. */
+    task->job->is_outage = fetch->rc == RC_OK ? fetch->status >= 502 : fetch->rc != RC_TOO_BIG;
     provider_transfer_error(&task->transfer, what, &err);
     quote_error(task, quote);
     return fail_with_quote(task, OIDC_FAILED, err.text, quote);
@@ -230,8 +239,7 @@ static bool await_new_keys(struct provider_task *task)
         return false;
     }
     task->jwks_number = UINT64_MAX;
-    return jwks->error.text[0] != '\0' ? fail(task, OIDC_FAILED, jwks->error.text)
-                                       : go_to(task, verify);
+    return jwks->error.text[0] != '\0' ? fail_document(task, jwks) : go_to(task, verify);
 }
 
 static bool verify(struct provider_task *task)
@@ -371,6 +379,7 @@ static bool handle_refusal(struct provider_task *task, unsigned status, const ch
         return go_to(task, request_tokens);
     }
     struct err_info err;
+    task->job->is_outage = grant == OIDC_CLIENT_REJECTED || status >= 502;
     (void)err_set(&err, RC_PEER, "the token endpoint responded with status %u and %s%s", status,
                   task->tokens.error,
                   grant == OIDC_CLIENT_REJECTED ? "; check clientId and clientSecret" : "");
@@ -489,7 +498,7 @@ static bool await_keys(struct provider_task *task)
     if (provider->keys != NULL) {
         return go_to(task, request_tokens);
     }
-    return provider_gave_up(&provider->jwks) && fail(task, OIDC_FAILED, provider->jwks.error.text);
+    return provider_gave_up(&provider->jwks) && fail_document(task, &provider->jwks);
 }
 
 static bool await_metadata(struct provider_task *task)
@@ -499,8 +508,7 @@ static bool await_metadata(struct provider_task *task)
     enum oidc_operation operation = operation_of(task);
     provider_want(provider, &provider->discovery, false);
     if (provider->discovery.fetched_ms == 0) {
-        return provider_gave_up(&provider->discovery) &&
-               fail(task, OIDC_FAILED, provider->discovery.error.text);
+        return provider_gave_up(&provider->discovery) && fail_document(task, &provider->discovery);
     }
     task->uses_post = metadata->takes_post && (provider->prefers_post || !metadata->takes_basic);
     if (operation == OIDC_SIGN_IN && metadata->sends_issuer &&

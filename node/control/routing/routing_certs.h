@@ -83,6 +83,7 @@ struct certs {
     struct json_t *overdue; /* the ids for certs_find_problems; NULL: none */
     struct tls_watch watch;
     struct tls_trial_cache trials;
+    bool is_policy_stale;     /* this node cannot apply Settings.tls; policy_warning says why */
     char *policy_warning;     /* about the TLS policy of Settings; NULL: none */
     char *http3_warning;      /* the one that was logged last; NULL: none */
     bool http3;               /* of the Settings that the hosts were planned with */

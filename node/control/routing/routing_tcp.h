@@ -96,8 +96,9 @@ struct routing_tcp {
     struct tcp_own_port own[TCP_OWN_PORTS_MAX];
     size_t own_count;
     unsigned ticks;
-    bool has_http3;     /* Settings.tls.http3 */
-    bool ports_changed; /* since the last egress_flush */
+    bool has_http3;        /* Settings.tls.http3 */
+    bool ports_changed;    /* since the last egress_flush */
+    bool may_have_trouble; /* false: no route has any, so the list need not be read */
 };
 
 /* The spec of a TcpRoute, or the same fields of a UdpRoute; see PORT_SPEC. */

@@ -281,7 +281,7 @@ static void note_trouble(struct routing *routing, struct tcp_route *route,
     }
     mem_free(route->trouble);
     route->trouble = text;
-    claims->troubled = true;
+    claims->troubled = routing->tcp.may_have_trouble = true;
     claims->retry |= result->may_pass;
 }
 

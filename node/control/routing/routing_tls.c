@@ -665,7 +665,8 @@ static void set_policy(struct routing *routing, const Skein__SettingsTls *tls)
     struct tls_policy *policy = NULL;
     struct err_info err = {0};
     MEM_FREE(routing->certs.policy_warning);
-    if (compile_tls_policy(NULL, tls, &policy, &err) != RC_OK) {
+    routing->certs.is_policy_stale = compile_tls_policy(NULL, tls, &policy, &err) != RC_OK;
+    if (routing->certs.is_policy_stale) {
         log_error("Settings: the previous TLS policy remains in effect", "reason=\"%s\"", err.text);
         routing->certs.policy_warning = mem_printf("this node cannot apply spec.tls: %s", err.text);
         return; /* with none before, TLS clients are refused: a weaker one would let them in */

@@ -10,6 +10,7 @@
 #include "node/base/shared_value.h"
 #include "node/base/tenant.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/api/proxy_faults.h"
 #include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/auth_int.h"
 #include "node/proxy/auth/session_cookies.h"
@@ -44,6 +45,7 @@ enum {
     FETCHES_PER_TENANT = 256,
     REFETCH_MS = 10000,  /* the pause between fetches */
     RETRY_MS = 1000,     /* the same while there are no usable keys */
+    FAULT_MS = 300000,   /* how long a failed fetch is a problem if no other one follows */
     OUTAGE_MS = 3600000, /* how much longer keys are used while fetches fail */
 };
 
@@ -180,6 +182,12 @@ static void on_fetched(struct subrequest *subrequest)
         charge(cache_of(worker), entry, subrequest->body.len);
     } else if (!entry->failing && !worker->stopping) {
         log_warn("cannot fetch a JWKS", "source=\"%s\" reason=\"%s\"", entry->id, err.text);
+    }
+    const struct proxy_fault fault = {PROBLEM_JwksFailing, false, "Backend", entry->id};
+    if (!failed) {
+        proxy_fault_end(&fault);
+    } else if (subrequest->failure != REASON_OVERLOAD && !worker->stopping) {
+        proxy_fault_note(&fault, FAULT_MS, "a JWKS cannot be fetched from it: %s", err.text);
     }
     entry->failing = failed;
     entry->fetching = false;

@@ -11,6 +11,7 @@
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/api/proxy_faults.h"
 #include "node/proxy/base/stats.h"
 #include "node/proxy/log/record_ring.h"
 
@@ -30,7 +31,8 @@ enum {
     GATHER_BYTES = RECORD_RING_BYTES / 16,
     RECEIVER_WAIT_MS = 200,
     REPORT_EVERY_MS = 10000,
-    LAST_WORDS_MS = 2000, /* at the end, for a reader that does not read */
+    LOSS_SHOWN_MS = 10 * 60000, /* unless a line is written sooner */
+    LAST_WORDS_MS = 2000,       /* at the end, for a reader that does not read */
 };
 
 struct ring {
@@ -57,6 +59,10 @@ struct access_log {
     pthread_t thread;
     struct counter written; /* lines */
     struct counter failed;
+    _Atomic int last_error; /* of a failed write */
+    struct {
+        uint64_t written, failed, dropped;
+    } noted; /* by the control thread */
     uint64_t dropped_told;
     uint64_t failed_told;
     uint64_t report_at_ms; /* the earliest time for the next warning of send_record */
@@ -136,7 +142,42 @@ void access_log_metrics(const struct access_log *log, struct buf *out)
                 counter_read(&log->failed));
 }
 
+static const char *error_text(int error)
+{
+    return error == ENXIO ? "the name does not resolve" : strerror(error);
+}
+
+void access_log_note_faults(struct access_log *log)
+{
+    struct proxy_fault fault = {.code = PROBLEM_AccessLogLost};
+    uint64_t written = counter_read(&log->written), failed = counter_read(&log->failed);
+    uint64_t dropped = dropped_of(log);
+    if (failed != log->noted.failed) {
+        proxy_fault_note(&fault, LOSS_SHOWN_MS, "it cannot write its access log: %s",
+                         error_text(log->last_error));
+    } else if (written != log->noted.written) {
+        proxy_fault_end(&fault);
+    } else if (dropped != log->noted.dropped) {
+        proxy_fault_note(&fault, LOSS_SHOWN_MS, "the reader of its access log accepts no lines");
+    }
+    if (dropped != log->noted.dropped) {
+        fault.is_notice = true;
+        proxy_fault_note(&fault, REPORT_EVERY_MS, "its access log cannot keep up");
+    }
+    log->noted.written = written;
+    log->noted.failed = failed;
+    log->noted.dropped = dropped;
+}
+
 /* ---- the writer ---- */
+
+static void count_failed(struct access_log *log, uint64_t lines, int error)
+{
+    if (lines != 0) {
+        log->last_error = error;
+        counter_add(&log->failed, lines);
+    }
+}
 
 static uint64_t count_lines(const char *text, size_t len)
 {
@@ -207,7 +248,7 @@ static void write_out(struct access_log *log)
     }
     uint64_t lost = count_lines(log->out.data + done, log->out.len - done);
     counter_add(&log->written, count_lines(log->out.data, done));
-    counter_add(&log->failed, lost);
+    count_failed(log, lost, error);
     uint32_t suppressed;
     if (lost != 0 && log_limit_pass(&log->complaints, 1, &suppressed)) {
         /* Disk full, pipe closed: these lines are lost, traffic goes on. */
@@ -232,16 +273,15 @@ static void send_record(struct access_log *log, const struct access_record *reco
                     : log_socket_send(log->socket, log->out.data, log->out.len, RECEIVER_WAIT_MS);
     }
     buf_reset(&log->out);
-    counter_add(error == 0 ? &log->written : &log->failed, 1);
+    counter_add(&log->written, error == 0);
+    count_failed(log, error != 0, error);
     uint64_t now_ms = time_mono_ms();
     if (error != 0 && now_ms >= log->report_at_ms) {
         uint64_t lost = counter_read(&log->failed) - log->failed_told;
         log->failed_told += lost;
         log->report_at_ms = now_ms + REPORT_EVERY_MS;
         log_warn("access log lines are lost", "lines=%llu reason=\"%s\" server=%s",
-                 (unsigned long long)lost,
-                 error == ENXIO ? "the name does not resolve" : strerror(error),
-                 log->socket->target.server);
+                 (unsigned long long)lost, error_text(error), log->socket->target.server);
     }
 }
 

@@ -55,6 +55,9 @@ void access_log_close(struct access_log *log);
 /* Lines written and lost as Prometheus text, appended. Any thread. */
 void access_log_metrics(const struct access_log *log, struct buf *out);
 
+/* Notes the losses since the last call (proxy_faults.h). Control thread. */
+void access_log_note_faults(struct access_log *log);
+
 /* ---- the rest: thread of the ring's worker ---- */
 
 /* Are records wanted now? */

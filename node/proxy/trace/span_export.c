@@ -399,6 +399,7 @@ struct span_exporter {
     Skein__Tracing *next; /* a configuration that the thread has not taken yet */
     bool is_running;      /* the thread will look at `next` again */
     struct err_info problem;
+    bool is_overflow; /* that problem is a full buffer, which a flood of requests can cause */
 };
 
 /* The thread's own state. */
@@ -537,6 +538,7 @@ static void follow_control(struct export_run *run, uint64_t now_ms)
     exporter->next = NULL;
     if (is_news) {
         (void)err_set(&exporter->problem, RC_IO, "%s", problem);
+        exporter->is_overflow = problem != run->queue.problem.text;
     }
     pthread_mutex_unlock(&exporter->lock);
     if (is_news && problem[0] != '\0' && now_ms >= run->log_at_ms) {
@@ -663,6 +665,7 @@ void span_exporter_set(struct span_exporter *exporter, const Skein__Tracing *spe
     exporter->spec = spec != NULL ? (void *)message_copy(&spec->base) : NULL;
     pthread_mutex_lock(&exporter->lock);
     exporter->problem.text[0] = '\0';
+    exporter->is_overflow = false;
     if (spec != NULL) { /* otherwise the flush may need a configuration that is still pending */
         free_spec(exporter->next);
         exporter->next = (void *)message_copy(&spec->base);
@@ -708,6 +711,17 @@ char *span_exporter_problem(struct span_exporter *exporter)
         text[0] != '\0' ? mem_printf("tracing on node %s: %s", exporter->node, text) : NULL;
     pthread_mutex_unlock(&exporter->lock);
     return problem;
+}
+
+void span_exporter_visit_fault(struct span_exporter *exporter, proxy_fault_visit *visit, void *arg)
+{
+    pthread_mutex_lock(&exporter->lock);
+    const struct proxy_fault fault = {PROBLEM_TracingFailing, exporter->is_overflow, "Settings",
+                                      "default"};
+    if (exporter->problem.text[0] != '\0') {
+        visit(arg, &fault, exporter->problem.text);
+    }
+    pthread_mutex_unlock(&exporter->lock);
 }
 
 void span_exporter_metrics(const struct span_exporter *exporter, struct buf *out)

@@ -8,6 +8,7 @@
 #ifndef SKEIN_NODE_PROXY_TRACE_SPAN_EXPORT_H
 #define SKEIN_NODE_PROXY_TRACE_SPAN_EXPORT_H
 
+#include "node/proxy/api/proxy_faults.h"
 #include "node/proxy/trace/span_record.h"
 #include "proto/validate/tracing.h"
 
@@ -22,6 +23,8 @@ void span_exporter_set(struct span_exporter *exporter, const Skein__Tracing *spe
 
 /* Returns why spans are delayed or lost (mem_free), or NULL. */
 char *span_exporter_problem(struct span_exporter *exporter);
+/* Visits the same problem, if there is one. */
+void span_exporter_visit_fault(struct span_exporter *exporter, proxy_fault_visit *visit, void *arg);
 void span_exporter_metrics(const struct span_exporter *exporter, struct buf *out);
 
 /* Thread: that worker. Returns room for a record with so many bytes of text, or NULL if the span

@@ -5,6 +5,7 @@
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/proxy/api/proxy_faults.h"
 #include "node/proxy/io/listen.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/worker.h"
@@ -19,6 +20,7 @@ enum {
     BEHIND_TURNS = 32,       /* without an empty kernel's queue */
     HELLOS_WAITING_MAX = 4096,
     HELLOS_WAITING_MIN = 8,
+    SHORTAGE_SHOWN_MS = 5000,
     PATIENCE = 16, /* an accept in vain costs as much as several events */
 };
 
@@ -101,7 +103,10 @@ static bool accept_one(struct acceptor *acceptor, int listener)
             static _Thread_local struct log_limit limit;
             uint32_t suppressed;
             if (log_limit_pass(&limit, 1, &suppressed)) {
-                log_warn("accepting is paused", "reason=\"%s\"", strerror(errno));
+                const char *reason = strerror(errno);
+                log_warn("accepting is paused", "reason=\"%s\"", reason);
+                proxy_fault_note(&(struct proxy_fault){.code = PROBLEM_NodeOverloaded},
+                                 SHORTAGE_SHOWN_MS, "it cannot accept connections: %s", reason);
             }
             stat_add(&worker->stats, STAT_CLIENT_REFUSED, 1);
             acceptor_pause(acceptor);

@@ -6,6 +6,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/tenant.h"
+#include "node/proxy/api/proxy_faults.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +20,8 @@ enum {
     RESCAN_MS = 100,
     HOLDERS_PER_RESCAN_MS = 100, /* long lists are scanned less often */
     LIST_FIRST = 256,
+    FAULT_MS = 5000,
+    NETWORK_BYTES = 6, /* an IPv6 /48 */
 };
 
 struct holder_list {
@@ -189,9 +192,43 @@ static void keep_tenant(struct holder_list *list, size_t total, uint64_t tenant,
     qsort(list->at, list->count, sizeof(*list->at), newest_first);
 }
 
+static const char *const names[] = {"connections", "descriptors", "handshakes"};
+
+static bool is_same_network(uint64_t source, uint64_t other)
+{
+    return memcmp(&source, &other,
+                  *(const uint8_t *)&source == 0xff ? sizeof(source) : NETWORK_BYTES) == 0;
+}
+
+/* Whether one IPv4 address or IPv6 /48 has half of the holders. Only the winner of a majority vote
+ * can. */
+static bool is_one_network(const struct holder_list *list)
+{
+    uint64_t winner = 0;
+    size_t lead = 0, count = 0;
+    for (size_t i = 0; i < list->count; i++) {
+        if (lead == 0) {
+            winner = list->at[i].source;
+        }
+        lead = is_same_network(winner, list->at[i].source) ? lead + 1 : lead - 1;
+    }
+    for (size_t i = 0; i < list->count; i++) {
+        count += is_same_network(winner, list->at[i].source);
+    }
+    return 2 * count >= list->count;
+}
+
+static void note_shortage(enum overload_resource resource, const struct overload_survey *survey,
+                          const struct holder_list *list)
+{
+    bool is_flood = survey->heaviest != 0 || is_one_network(list);
+    proxy_fault_note(&(struct proxy_fault){.code = PROBLEM_NodeOverloaded, .is_notice = is_flood},
+                     FAULT_MS, "it has reached its limit on %s, which %s clients hold",
+                     names[resource], is_flood ? "few" : "many");
+}
+
 static void log_shedding(enum overload_resource resource, const struct holder *worst)
 {
-    static const char *const names[] = {"connections", "descriptors", "handshakes"};
     static _Thread_local struct log_limit limit;
     uint32_t suppressed = 0;
     if (!log_limit_pass(&limit, 1, &suppressed)) {
@@ -229,6 +266,7 @@ size_t overload_shed(struct overload *overload, enum overload_resource resource,
     /* The worker may have accepted the newcomer because of the previous survey. */
     bool is_promised = now_ms < survey->futile_until_ms && survey->tenant_heaviest != 0;
     take_survey(survey, &list, now_ms);
+    note_shortage(resource, survey, &list);
     if (overload->is_shared) {
         survey_tenants(survey, &list, is_promised, now_ms);
     }

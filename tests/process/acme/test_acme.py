@@ -17,6 +17,7 @@ from support.api import apply, backend
 from support.cluster import Cluster, skeinctl
 from support.pki import Pki
 from support.ports import free_port
+from support.problems import await_no_problem, await_only, await_problem
 from support.wait import until
 
 from support.acme_nodes import fixture_ca, fixture_node, fixture_pebble  # noqa: F401
@@ -155,6 +156,7 @@ def test_the_old_certificate_serves_until_renewal_succeeds(node, ca):
           certificate("acme.renew.test", old, annotations={"skein/acme-directory": ca.settings["directory"]}))
     reaches(node, "renew", "Failed", "unusable certificate")
     assert len(node.api.list("routes", "?troubled=true")) == 1
+    await_problem(node, "OrderFailing", "default/renew", "unusable certificate")
     handshake(node, "renew.test", ca.settings["ca"])
     ca.intercept = lambda request: None
     renewal = seconds(reaches(node, "renew", "Issued")["nextAttempt"])
@@ -162,6 +164,7 @@ def test_the_old_certificate_serves_until_renewal_succeeds(node, ca):
     status = node.api.get("certificates", "acme.renew.test")["status"]
     assert abs(renewal - (seconds(status["notBefore"]) + 2 * seconds(status["notAfter"])) / 3) < 1
     assert node.api.list("routes", "?troubled=true") == []
+    await_no_problem(node, "OrderFailing")
     refusal = node.api.apply({**settings(ca), "spec": {"encryptForwarding": True}}, "?strict", expect=409)
     assert "without Settings.acme, the certificate would expire (Route default/renew)" in refusal.text
 
@@ -279,9 +282,11 @@ def test_account_failures_name_their_cause(node, ca):
     node.kill()
     assert reaches(start(node).wait_ready(), "account", "Failed") == status
     assert "503" in node.api.get("settings", "default", None)["status"]["warnings"][0]
+    await_only(node, ("IssuerFailing", "acme"))
     ca.reset()
     apply(node, settings(ca))
     reaches(node, "account", "Issued")
+    await_only(node)
 
 
 def test_retry_after_delays_the_retry_and_a_challenge_survives_a_restart(node, ca):

@@ -16,6 +16,7 @@ from support.api import apply
 from support.cluster import Cluster
 from support.knot import ALGORITHMS, PRIMARY, SECONDARY, SECRET, Impostor, Knot, Webhook
 from support.netns import private_network
+from support.problems import await_no_problem, await_problem
 from support.size import sized
 from support.wait import until
 
@@ -181,6 +182,8 @@ def test_errors_name_their_cause(tier, node, ca, knot):
         reaches(node, name, "Failed", message, name)
     reaches(node, "late", "Failed", "after propagationTimeout, ns2.zone.test does not show", "late")
     reaches(node, "uncovered", "Blocked", "no entry of Settings.acme.dns covers it", "uncovered")
+    await_problem(node, "DnsProviderFailing")
+    await_no_problem(node, "OrderFailing", "badkey/badkey")
     until(lambda: not knot.query(record("late.zone.test")), "the record of the failed order is removed", 60)
     for step, count in (("lookup", 1), ("update", 8), ("propagation", 1)):
         assert total(tier, f'skein_acme_dns_errors_total{{step="{step}"}}') >= count

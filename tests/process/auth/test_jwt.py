@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from support.api import apply, backend
 from support.auth import SECRET, Server, bearer, explain, jwks, send, site
+from support.problems import await_problem, problems
 from support.tokens import EC, ED448, ED25519, RSA, encode, sign, token
 from support.wait import until
 from support.x509 import issue
@@ -203,6 +204,9 @@ def test_a_key_set_without_the_key_withdraws_it(nodes):
     assert publish(200, mixed) == 200
     for code, text in ((500, key_set()), (200, "<html>"), (200, '{"error": "busy"}'), (200, '{"keys": [')):
         assert publish(code, text) == 200, text
+    await_problem(nodes[1], "JwksFailing", "default/web")
+    assert publish(200, mixed) == 200
+    until(lambda: status() and not problems(nodes[1], "JwksFailing"), "a fetch ends the problem", 30)
 
 
 def public_encodings():

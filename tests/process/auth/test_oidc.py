@@ -16,6 +16,7 @@ from support.oidc import MockProvider, Visitor, as_json, query_of
 from support.oidc_host import ProtectedHost
 from support.pki import Pki, server_context
 from support.ports import free_port
+from support.problems import await_problem
 from support.site import LONG_TIMEOUTS
 from support.wait import until
 
@@ -221,6 +222,7 @@ def test_refreshes_survive_outages_and_end_with_the_grant(site):
     provider.refresh_tokens.clear()
     until(lambda: ann.get().status == 302, "invalid_grant ends the session")
     assert not ann.chunks()
+    await_problem(site.nodes[1], "SignInFailing", f"default/{site.name}", severity="Notice")
 
 
 def test_floods_and_a_slow_provider_stay_contained(site, nodes):
@@ -255,6 +257,7 @@ def test_discovery_errors_and_the_address_policy_show_in_the_status(site):
     site.provider.metadata["issuer"] += "/"
     assert site.serve().get().status == 503
     site.shows("ends with a slash")
+    await_problem(site.nodes[1], "SignInFailing", "default/127.0.0.1", severity="Warning")
 
     made = site.api.call("POST", "/v1/tokens", {"metadata": {"name": site.name}, "spec": {
         "role": "Editor", "namespace": "default"}}, expect=201).json()

@@ -9,6 +9,7 @@ from support import udp
 from support.api import backend, documents, tcp_route, udp_route
 from support.client import request
 from support.ports import free_port
+from support.problems import await_no_problem, await_only, await_problem
 from support.wait import until
 
 
@@ -50,6 +51,7 @@ def test_two_nodes_write_and_forward_whatever_their_clocks(make_cluster, make_or
         assert "clocks differ by more than 10 s" in node.api.call("GET", "/readyz", expect=200).text
         assert total(node, "skein_hop_faults_total") == 0
         assert node.api.metric('skein_hop_datagrams_dropped_total{reason="expired"}') == 0
+    await_problem(front, "ClockWrong", "clocks")
 
 
 def test_only_a_clock_far_from_the_majority_leaves_traffic(make_cluster):
@@ -59,9 +61,11 @@ def test_only_a_clock_far_from_the_majority_leaves_traffic(make_cluster):
     for node in (exact, skewed):
         node.wait_ready().api.put("namespaces", node.name, {})
     until(lambda: exact.api.metric("skein_owner_members") == 2, "it owns nothing")
+    await_only(exact, ("ClockWrong", wrong.name))
     exact.terminate()
     skewed.terminate()
     wrong.wait_ready()  # the last node serves
+    await_no_problem(wrong, "ClockWrong")
 
 
 @pytest.mark.timing  # libfaketime and sanitizers intercept the same functions

@@ -9,6 +9,7 @@ import pytest
 from support import gossip_filter
 from support.netns import private_network
 from support.ports import free_port
+from support.problems import await_problem
 from support.wait import SLOW, until
 
 
@@ -114,6 +115,7 @@ def test_a_clone_that_advertises_its_original(make_cluster):
     copy.start([f"127.0.0.1:{free_port()}"], extra=["--cluster.advertise", original.gossip_address])
     until(lambda: "cluster.advertise" in copy.api.call("GET", "/readyz", expect=503).text, "the clone says why")
     assert original.api.is_ready()
+    await_problem(copy, "NodeUnconfigured", copy.name, "clone")
 
 
 def test_a_moved_node_that_hears_itself_is_no_clone(make_cluster):

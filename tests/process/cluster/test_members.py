@@ -10,7 +10,7 @@ import pytest
 
 from support.api import documents
 from support.cluster import SKEINCTL, Node
-from support.problems import await_no_problem, await_problem
+from support.problems import await_no_problem, await_only, await_problem
 from support.wait import until
 
 
@@ -74,6 +74,9 @@ def test_members_are_told(cluster, watch):
         assert problem["severity"] == "Critical" and second.gossip_address in problem["message"]
     cluster.restart(second)
     await_no_problem(first, "NodeDown", "r2")
+    second.kill()
+    cluster[2].kill()
+    await_only(first, ("NodeIsolated", "r1"))
 
 
 def test_a_watch_tells_of_every_state(cluster, watch):
@@ -89,9 +92,15 @@ def test_a_watch_tells_of_every_state(cluster, watch):
     cluster.wait_in_step()
     third.kill()
     until(lambda: told("r3")[-1]["state"] == "dead", "r3 is dead", 30)
+    await_problem(first, "NodeDown", "r3")
     assert len(told("r3")) - count <= 3, "measurements are no news"
     assert first.ctl("cluster", "forget", "r3").returncode == 0
     until(lambda: told("r3")[-1]["state"] == "forgotten", "r3 is forgotten")
+    await_no_problem(first, "NodeDown", "r3")
+    cluster[1].stop()
+    await_problem(first, "NodeStopped", "r2", severity="Notice")
+    first.api.put("settings", "default", {"forgetDeadMembersAfter": "10m"}, ack=None)
+    await_no_problem(first, "NodeStopped")  # an autoscaler removes nodes on purpose
 
 
 def test_a_write_waits_for_a_suspect(cluster):
@@ -129,6 +138,7 @@ def test_two_running_nodes_of_one_name(make_cluster, tmp_path):
     for node in (second, twin):
         until(lambda node=node: "is named r2, too" in node.api.call("GET", "/readyz", expect=200).text,
               f"the node at {node.gossip_address} says so")
+    await_problem(first, "NodeNameTaken", "r2")
     first.api.apply(documents({"kind": "VirtualAddress", "metadata": {"name": "front"}, "spec": {"address": "192.0.2.7"}}),
                     ack=None)
     for command in ("drain r2", "hosts r2", "explain x.test --node r2", "vip move front r2"):

@@ -1,6 +1,7 @@
 """A node that was away for so long that the others have forgotten what was deleted meanwhile."""
 
 from support.api import backend, documents, policy, route
+from support.problems import await_no_problem, await_problem
 from support.wait import until
 
 DAYS_91 = {"SKEIN_TEST_CLOCK_OFFSET_MS": str(91 * 24 * 3600 * 1000)}
@@ -55,6 +56,7 @@ def test_a_node_returns_after_its_deletions_are_forgotten(make_cluster):
     assert _names(first) == {"kept"}
     shown = first.ctl("quarantine")
     assert "Route/default/late" in shown.stdout and "r3" in shown.stdout, shown.stdout
+    await_problem(first, "DeletionsWaiting", says="quarantine")
 
     result = second.ctl("quarantine", "accept", "Route/default/late")
     assert result.returncode == 0, result.stderr
@@ -62,6 +64,7 @@ def test_a_node_returns_after_its_deletions_are_forgotten(make_cluster):
     for node in cluster:
         until(lambda node=node: _names(node) == {"kept", "late"}, f"{node.name} has what was decided")
         until(lambda node=node: node.api.metric("skein_quarantined") == 0, f"{node.name} is done")
+    await_no_problem(first, "DeletionsWaiting")
 
 
 def test_a_policy_in_quarantine_closes_its_routes(make_cluster, make_origin):

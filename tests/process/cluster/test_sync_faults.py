@@ -11,6 +11,7 @@ from support import gossip_filter, releases
 from support.api import documents, route
 from support.netns import private_network
 from support.ports import free_port
+from support.problems import await_only, await_problem
 from support.wait import until
 
 ALL_WELL = "sees it: all live nodes have the same configuration"
@@ -79,9 +80,11 @@ def test_node_without_tcp_leaves_traffic_and_returns(make_cluster: Any, size: in
     wait_warning(node, "this node cannot reach", "over TCP")
     wait_warning(others[0], node.name, "out of traffic")
     assert lost(node, "tcp", "outbound") > 0 and lost(node, "udp", "outbound") == 0
+    await_only(others[0], ("NodeUnreachable", node.name))
     gossip_filter.drop()
     wait_all_well(cluster)
     assert node.api.get("routes", "a99") and left_traffic(cluster) == [node.name]
+    await_only(others[0])
 
 
 @pytest.mark.long
@@ -93,6 +96,8 @@ def test_nodes_stay_ready_when_only_the_writer_is_ahead(make_cluster: Any, size:
     for node in others:
         wait_warning(node, "cannot sync", writer.name)
         assert node.api.metric("skein_sync_overdue_members") == 1
+    await_only(others[0], ("NodeUnreachable", writer.name))
+    await_problem(others[0], "NodeUnreachable", writer.name, "over TCP", nodes=[node.name for node in cluster])
     others[0].end()
     cluster.restart(others[0], extra=["--node.joinWait", "1s"]).wait_ready()
     assert not left_traffic(cluster)
@@ -123,6 +128,7 @@ def test_each_lost_transport_is_reported(make_cluster: Any) -> None:
                      f"over {transport.upper()}")
         assert lost(node, transport, "inbound" if is_inbound else "outbound") > 0
         assert lost(node, "udp" if transport == "tcp" else "tcp", "outbound") == 0
+        await_only(others[0], ("NodeUnreachable", node.name))
         gossip_filter.drop()
         wait_all_well(cluster)
     assert not left_traffic(cluster)

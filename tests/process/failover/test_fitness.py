@@ -13,6 +13,7 @@ from net.tier import (ORIGIN, TierLab, apply, dead_port, filtered, firewall, mis
 from support.api import backend, route, tcp_route
 from support.cluster import BIN
 from support.future import cluster_wide
+from support.problems import await_no_problem, await_problem
 from support.size import sized
 from support.threads import frozen_thread, frozen_worker
 from support.wait import SLOW, until
@@ -205,8 +206,10 @@ def test_a_node_restarts_without_dns(start, action, shards):
     with restart_without_dns(node, action):
         wait_readiness(node, 503, "DNS fails on this node")
         until(lambda: all(statuses(lab, peer.public) == {200} for peer in others), "the others serve")
+        await_problem(others[0], "NodeCutOff", node.name, "DNS fails")
     wait_readiness(node, 200, "ready")
     until(lambda: statuses(lab, node.public) == {200}, "the node serves")
+    await_no_problem(others[0], "NodeCutOff")
 
 
 def test_a_node_that_restarts_without_dns_gets_no_connections_from_its_peers(start):

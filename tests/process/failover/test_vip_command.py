@@ -11,6 +11,7 @@ from net.routed import (ADDRESSES, FOUR, SIX, Clients, CloudLab, RouterLab, Watc
                         running, skeinctl, status)
 from support.cluster import BIN, run_skeind
 from support.netns import private_network
+from support.problems import await_no_problem, await_problem
 from support.systemd import Systemd
 from support.upgrade import Generations
 from support.wait import until
@@ -76,6 +77,7 @@ def test_failures_and_isolation(unprivileged):
         assert metric(node, "skein_vip_command_failures_total") >= 2
         assert "virtual address command failed" in Path(node.log_path).read_text()
         assert_isolated(folder)
+        await_problem(node, "VirtualAddressFault", "four", "command of n1")
 
         (folder / "hang").touch()
         child = next_child(folder)
@@ -83,6 +85,7 @@ def test_failures_and_isolation(unprivileged):
         for name in ("hang", "fail"):
             (folder / name).unlink()
         until(lambda: command_of(node) == "gain succeeded" and "problem" not in status(node), "it recovers", 20)
+        await_no_problem(node, "VirtualAddressFault")
         assert not children(node.process.pid, "skein-command")
         (folder / "run").unlink()
         assert node.call("DELETE", "/v1/virtualaddresses/four")[0] in (200, 204)

@@ -8,6 +8,7 @@ import pytest
 from net.lab import Lab, permitted
 from support.api import route
 from support.cluster import BIN, skeinctl
+from support.problems import await_no_problem, await_problem
 from support.wait import SLOW, until
 
 AT_RISK = b'skein_vip_majority_at_risk{name="four"} %d\n'
@@ -91,6 +92,7 @@ def test_replaced_node(make_lab, how):
         until(lambda node=node: "skeinctl forget n3" in log(node), "the log warns")
     assert "skeinctl forget n3" in ctl(first, "vip", "list")
     assert "skeinctl forget n3" in ctl(first, "cluster")
+    await_problem(first, "FailoverAtRisk", "majority", "skeinctl forget n3", severity="Warning")
     if how == "setting":
         assert "forgetDeadMembersAfter" in str(forget_after(first, "0s", expect=422))
         forget_after(first, "1s")
@@ -99,6 +101,7 @@ def test_replaced_node(make_lab, how):
     until(lambda: all("n3" not in members(node) and "warnings" not in status(node) for node in running),
           "all nodes forget it")
     assert AT_RISK % 0 in first.call("GET", "/metrics")[1] and "forget" not in ctl(first, "vip", "list")
+    await_no_problem(first, "FailoverAtRisk")
     check_failover(running)
     survivor = next(node for node in running if node.alive())
     assert survivor.call("POST", "/v1/apply?ack=majority", route("two", "two.test", "origin"), 20 * SLOW)[0] == 200

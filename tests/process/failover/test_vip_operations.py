@@ -15,6 +15,7 @@ from net.routed import metric, skeinctl, status
 from support.api import tcp_route
 from support.cluster import BIN
 from support.netns import named_network
+from support.problems import await_no_problem, await_problem
 from support.releases import FOURTH, LATEST, skeind_of
 from support.wait import SLOW, until
 
@@ -117,6 +118,7 @@ def test_only_nodes_that_hear_heartbeats_count(start):
     until(lambda: set(status(holder)["standbys"]) == {node.name for node in others} - {deaf.name}, "it is replaced")
     # Half a second after the holder, the standbys also miss that node's vote, and count as "others".
     wait_warning(lab.nodes, f"lack a majority.* by {deaf.name}( and others)?;")
+    await_problem(holder, "HeartbeatsLost")
     for node in others:
         node.filter(block)
     wait_warning(lab.nodes, "there is no standby")
@@ -126,6 +128,7 @@ def test_only_nodes_that_hear_heartbeats_count(start):
     for node in others:
         node.filter([])
     wait_protected(lab)
+    await_no_problem(holder, "HeartbeatsLost")
 
 
 def test_a_firewall_between_the_standbys_is_reported(start):
@@ -140,6 +143,7 @@ def test_a_holder_without_an_eligible_peer_warns(start):
     _, holder, (other,) = start(2)
     other.signal(signal.SIGTERM)
     wait_warning([holder], "no other node is ready")
+    await_problem(holder, "FailoverAtRisk", "four", severity="Notice")
 
 
 def fetch(client):

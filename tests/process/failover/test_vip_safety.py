@@ -6,6 +6,7 @@ from net.lab import ip
 from net.routed import (FOUR, CloudLab, RouterLab, Watch, arp_settings, local_routes, on_loopback, put, running,
                         skeinctl, status)
 from support.cluster import BIN
+from support.problems import await_no_problem, await_problem
 from support.wait import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timing, pytest.mark.alone]
@@ -95,6 +96,9 @@ def test_losing_the_last_holder_is_announced():
             assert result.returncode != 0 and "last holder of VirtualAddress four" in result.stderr
         assert skeinctl(first, "drain", "n2", "--force").returncode == 0
         wait_problem(first, "four", "n2 is drained or not ready")
+        await_problem(first, "VirtualAddressUnheld", "four", "n2 is drained", severity="Critical")
+        assert skeinctl(first, "undrain", "n2").returncode == 0
+        await_no_problem(first, "VirtualAddressUnheld", "four")
 
 
 def test_a_node_without_its_gateway_holds_no_routed_address():

@@ -10,6 +10,7 @@ from support.api import backend, policy, route, tcp_route
 from support.crashes import EchoOrigin, Supervisor, objects, start_faulty, start_faulty_cluster, status_of
 from support.pki import Pki
 from support.ports import free_port
+from support.problems import await_problem
 from support.wait import until
 
 NEVER = "1000000"
@@ -68,6 +69,7 @@ def test_a_stored_route_is_closed_until_it_is_corrected(make_cluster, origin, ma
     assert shown["spec"]["path"] == bad["spec"]["path"] and shown["status"]["reason"] == "Blocked", shown
     assert "crash" in node.api.call("POST", "/v1/explain", {"url": "http://buggy.test/secret"}, expect=200).text
     assert "FATAL" in node.api.call("GET", "/v1/export", expect=200).text
+    await_problem(node, "CrashBlocked", "default/bad")
     node.api.apply([route("sibling", "buggy.test", "echo", path="/other")], "?dryRun=true")
     node.api.write("PATCH", node.api.path("routes", "bad"), {"spec": {"path": "/secret"}})
     assert status_of(node.http_port, "buggy.test", "/secret") == 200 and not blocked(node)

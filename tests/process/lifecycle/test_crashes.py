@@ -17,6 +17,7 @@ from support.api import backend, route, tcp_route, udp_route
 from support.browser import Browser
 from support.crashes import FATAL, EchoOrigin, Supervisor, objects, start_faulty, start_faulty_cluster, status_of
 from support.ports import free_port
+from support.problems import await_no_problem, await_problem
 from support.size import SCALE, sized
 from support.wait import SLOW, until
 
@@ -125,6 +126,8 @@ def test_three_crashes_block_only_their_route_until_an_edit(node, origin, tmp_pa
     assert told["status"] == 503 and "crashed nodes three times" in told["result"]
     assert node.api.metrics()['skein_answers_total{code="503",reason="route_blocked"}'] == 1
     assert node.api.metric("skein_blocked_routes") == 1 and "a route is blocked" in node.log()
+    await_problem(node, "CrashBlocked", "default/buggy", severity="Critical")
+    await_problem(node, "NodeCrashed", node.name)
     if SCALE:
         with contextlib.closing(Browser(tmp_path)) as page:
             page.open(node.url)
@@ -135,6 +138,7 @@ def test_three_crashes_block_only_their_route_until_an_edit(node, origin, tmp_pa
     node.api.apply(objects(origin, timeouts={"server": "5s"}))
     assert status_of(node.http_port, "buggy.test") == 200 and "no longer blocked" in node.log()
     assert node.api.metric("skein_blocked_routes") == 0
+    await_no_problem(node, "CrashBlocked")
     crash(node, fatal_request(node))
     assert is_blocked(node), "a tenant cannot buy three more crashes with an edit"
 
@@ -284,6 +288,7 @@ def test_crashes_in_http3_block_only_http3(make_cluster, origin):
         assert node.log().count('route="HTTP/3"') == 3 and "HTTP/3 is blocked" in node.log()
         assert any("HTTP/3 is blocked until" in text
                    for text in node.api.get("settings", "default")["status"]["warnings"])
+        await_problem(node, "CrashBlocked", "default", "HTTP/3", severity="Warning")
         assert any("HTTP/3 is not offered: it is blocked" in step
                    for step in explain(node, "https://buggy.test/")["steps"])
     with contextlib.closing(quic.Connection(survivor.https_port, "buggy.test")) as link:

@@ -8,6 +8,7 @@ import pytest
 from support.api import backend, documents, route
 from support.cluster import Cluster
 from support.origin import Origin
+from support.problems import await_only
 from support.proxy_driver import Wire
 from support.size import sized
 from support.wait import SLOW, until
@@ -124,6 +125,7 @@ def test_out_of_traffic_and_back(pair):
     until(lambda: ready(pair[1]) == 1, "the other node knows")
     # Who comes all the same is served.
     assert pair[0].get("drain.test").status == 200
+    await_only(pair[1])
     undrain(pair[1], "r1")
     until(lambda: readyz(pair[0]) == 200, "it is back")
     until(lambda: ready(pair[1]) == 2, "and the other knows")

@@ -11,6 +11,7 @@ import pytest
 
 from support.api import apply, backend, route, tcp_route, udp_route
 from support.netns import private_network
+from support.problems import await_no_problem, await_problem
 from support.upgrade import Generations
 from support.wait import until
 
@@ -114,9 +115,11 @@ def test_the_cluster_warns_of_a_fault_that_the_node_cannot_make_up_for(start):
     subprocess.run([*enter, "mount", "-t", "tmpfs", "none", folder], check=True)
     try:
         assert "/proc/self/task is hidden" in warnings(node)
+        await_problem(node, "KernelFileHidden", node.name, "/proc/self/task")
     finally:
         subprocess.run([*enter, "umount", folder], check=True)
     assert not warnings(node)
+    await_no_problem(node, "KernelFileHidden")
 
 
 def test_an_ordinary_machine_has_no_warning(start):

@@ -11,6 +11,7 @@ from net.lab import Lab
 from support.api import backend, documents, route
 from support.cluster import BIN, make_key
 from support.ports import free_port
+from support.problems import await_no_problem, await_problem
 from support.threads import frozen_worker
 from support.wait import until
 
@@ -46,8 +47,10 @@ def test_hung_worker(make_cluster):
     with frozen_worker(node):
         wait_unready(node, "worker")
         until(lambda: ready_members() == {peer.name}, "the peer stops using the node")
+        await_problem(peer, "NodeHung", node.name, "worker")
     node.wait_ready()
     until(lambda: node.name in ready_members(), "the peer uses the node again")
+    await_no_problem(peer, "NodeHung")
 
 
 @pytest.mark.timing

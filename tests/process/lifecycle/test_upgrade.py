@@ -22,6 +22,7 @@ from support.non_owner import start_sharded
 from support.origin import Origin
 from support.otlp import Collector
 from support.ports import free_port
+from support.problems import await_only, await_problem
 from support.size import sized
 from support.upgrade import Generations, Process, TunnelOrigin, echoes, install, open_tunnel, start_installed
 from support.upgrade_faults import STAGES, expect_failure, install_faulty, install_script
@@ -84,6 +85,7 @@ def test_connections_and_writes_survive_upgrades(stack, tmp_path):
     assert all(echoes(tunnel) for tunnel in tunnels)
     assert node.api.metrics()['skein_objects{kind="Backend"}'] == writes + 2
     assert [member["id"] for member in node.api.cluster()["members"]] == [identity]
+    await_only(node)
     processes[0].send_signal(signal.SIGUSR2)
     until(lambda: "SIGUSR2 ignored" in node.log(), "a replaced process does not upgrade")
     for tunnel in tunnels:
@@ -190,6 +192,7 @@ def test_unfit_settings_and_binaries_are_refused_with_the_cause(stack, tmp_path)
         install_script(node, f"#!/bin/sh\n{command}\n")
         expect_failure(node, reason)
     assert processes.current_pid() == node.process.pid and node.get("web.test").status == 200
+    await_problem(peer, "UpgradeFailed", node.name, "signal 9")
 
 
 def test_upgrade_keeps_a_fixed_hop_port_and_follows_a_key_rotation(stack, tmp_path):

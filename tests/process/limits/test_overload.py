@@ -9,6 +9,7 @@ import pytest
 from support.api import documents, tcp_route
 from support.edge import Edge
 from support.ports import free_port
+from support.problems import await_problem
 from support.proxy_driver import Wire, get
 from support.size import sized
 from support.wait import until
@@ -44,6 +45,19 @@ def test_one_address_cannot_hold_all_connections(tmp_path, kind):
         bystander.send("x")
         assert bystander.response()[0] == 200, "the oldest connection is not the offender's"
         until(lambda: f"limit=connections client={HOG}" in edge.node.log(), "the log names the offender")
+
+
+@pytest.mark.parametrize("addresses, severity", [(1, "Notice"), (40, "Warning")])
+def test_only_an_overload_by_many_clients_is_a_warning(tmp_path, addresses, severity):
+    with Edge(tmp_path, "--listen.maxConnections", "20") as edge:
+        def overloads():
+            """Holds the connections until the node has listed a problem, or has had time for that."""
+            with contextlib.ExitStack() as held:
+                for number in range(40):
+                    held.enter_context(edge.connect(f"127.0.1.{1 + number % addresses}"))
+                return await_problem(edge.node, "NodeOverloaded", edge.node.name, "connections", 5)
+
+        assert until(overloads, "the node reports the overload", 60)["severity"] == severity
 
 
 def test_client_behind_the_offenders_address_is_served(tmp_path):

@@ -14,6 +14,7 @@ from support import client
 from support.api import apply, backend, route
 from support.cluster import run_skeind
 from support.ports import free_port
+from support.problems import await_no_problem, await_problem
 from support.wait import SLOW, until
 
 AGENT = b'x" \\ SKEIN_STATUS=200 \xc2\x9b\xff\t<0>'
@@ -48,6 +49,7 @@ def test_syslog_receiver_is_absent_restarts_and_stalls(make_cluster, folder):
     node.start(extra=["--log.access", f"syslog:server=unix:{path},facility=local3,tag=edge"]).wait_ready()
     request(node, "/absent")
     until(lambda: dropped(node, "write") == 1 and "access log lines are lost" in node.log(), "the loss is reported")
+    await_problem(node, "AccessLogLost", node.name, "cannot write", severity="Warning")
     for target in ("/first", "/restarted"):
         with receiver(socket.AF_UNIX, path) as sock:
             request(node, target)
@@ -55,6 +57,7 @@ def test_syslog_receiver_is_absent_restarts_and_stalls(make_cluster, folder):
             assert json.loads(found[1])["path"] == target
         os.unlink(path)
     assert dropped(node, "write") == 1
+    await_no_problem(node, "AccessLogLost")
 
     def overflow():
         client.send_raw(node.http_port, b"GET /%s HTTP/1.1\r\nHost: a.test\r\n\r\n" % (b"x" * 2000) * 50

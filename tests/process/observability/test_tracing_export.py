@@ -12,6 +12,7 @@ from support import client, otlp, x509
 from support.api import apply, route
 from support.cluster import Cluster
 from support.ports import free_port
+from support.problems import await_no_problem, await_problem
 from support.wait import until
 
 pytestmark = [pytest.mark.skipif(otlp.schema() is None, reason=otlp.INSTALL),
@@ -200,8 +201,10 @@ def test_a_dead_collector_is_reported(node):
     configure(node, f"http://127.0.0.1:{free_port()}")
     send(node)
     wait_warning(node, "connect")
+    await_problem(node, "TracingFailing", says="connect", severity="Warning")
     node.api.put("settings", "default", {})
     until(lambda: node.counted() == {"stopped": 1} and not warnings(node), "the span is dropped")
+    await_no_problem(node, "TracingFailing")
 
 
 @pytest.mark.long

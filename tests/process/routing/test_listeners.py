@@ -15,6 +15,7 @@ from support.netns import private_network
 from support.non_owner import start_sharded
 from support.pki import Pki
 from support.ports import free_port
+from support.problems import await_no_problem, await_problem
 from support.upgrade import Generations, TunnelOrigin, echoes, open_tunnel, start_installed
 from support.wait import SLOW, until
 
@@ -306,7 +307,9 @@ def test_a_busy_port_is_reported_and_retried(nodes):
         apply(nodes, listener("busy", port), listener("clash", addresses=["127.0.0.1"]))
         assert status(node, "listeners", "busy")["reason"] == "PortNotAvailable"
         assert "this node itself listens" in status(node, "listeners", "clash")["message"]
+        await_problem(node, "PortUnavailable", "busy")
     until(lambda: status(node, "listeners", "busy")["admitted"], "the node retries", 20)
+    await_no_problem(node, "PortUnavailable", "busy")
 
 
 def test_changes_leave_other_connections_alone(nodes):

@@ -16,6 +16,7 @@ from net.lab import GOSSIP_PORT, Lab, permitted
 from support import h2, netns
 from support.api import ACK_SECONDS, backend, route, tcp_route
 from support.cluster import BIN
+from support.problems import await_no_problem, await_problem
 from support.proxy_driver import OK, Script, Wire, get
 from support.wait import SLOW, until
 
@@ -271,6 +272,7 @@ def test_owner_with_a_blocked_port_is_avoided_until_it_opens(make_lab, monkeypat
     site.owner.filter([rule])
     warning = "n1 cannot forward traffic to n2 (10.77.0.2:7950); allow TCP port 7950 between all nodes (listen.cluster)"
     until(lambda: all(port_warnings(node) == [warning] for node in site.lab.nodes), "every node names the port")
+    await_problem(site.owner, "ForwardingBlocked", "n2", "listen.cluster", nodes=["n1"])
     site.check_abort(held, owner_resets=True)
     until(lambda: not site.held, "the owner releases its side")
     for kind, host in (("get", "a.test"), ("tls", "tls.test"), ("tcp", "a.test")) * 3:
@@ -278,6 +280,7 @@ def test_owner_with_a_blocked_port_is_avoided_until_it_opens(make_lab, monkeypat
     assert served_by(site, "get", "solo.test") == site.front.address
     site.owner.filter([])
     until(lambda: not any(port_warnings(node) for node in site.lab.nodes), "the warning ends")
+    await_no_problem(site.owner, "ForwardingBlocked")
     assert served_by(site, "get", "solo.test") == site.owner.address
 
 

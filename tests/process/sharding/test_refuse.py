@@ -9,6 +9,7 @@ import pytest
 from support.api import backend, route, tcp_route
 from support.future import cluster_wide
 from support.ports import free_port
+from support.problems import await_no_problem, await_problem
 from support.wait import SLOW, until
 
 
@@ -53,10 +54,12 @@ def test_refuse_ends_service_on_demand(site):
         return get(tcp) == node.get("a.test").status == 200 and node.api.metric("skein_owner_demands_total") == 2
 
     until(serves_both, "the host and the port are served on demand")
+    name = await_problem(node, "ShardUnderstaffed", severity="Notice")["subject"]["name"]
     site.apply(shard(site.owner.name, "Refuse"))
     until(lambda: node.get("a.test").status == 421, "the host is refused")
     until(lambda: is_closed(node, port), "the port closes")
     until(lambda: site.owner.get("a.test").status == 200, "the owner serves")
+    await_no_problem(node, "ShardUnderstaffed", name)
 
 
 @pytest.mark.parametrize("entry", ["owner", "front"])

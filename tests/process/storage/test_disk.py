@@ -12,6 +12,7 @@ import pytest
 
 from support.api import backend, documents, route
 from support.disk import Disk
+from support.problems import await_only, await_problem
 from support.wait import until
 
 
@@ -70,6 +71,7 @@ def test_a_disk_that_refuses(make_cluster, make_origin):
         assert re.search(reason, seen["diskReason"]) and seen["diskSince"], seen
         shown = cluster[0].ctl("cluster").stdout
         assert re.search(f"r2 has been read-only since .*({reason})", shown), shown
+        await_problem(cluster[0], f"Disk{state}", "r2", seen["diskReason"])
         # What others write serves here all the same.
         cluster[0].api.apply(documents(route(what, f"{what}.example.com", "web")), ack=None)
         until(lambda: node.get(f"{what}.example.com").status == 200, "a change of r1 serves on r2")
@@ -78,6 +80,7 @@ def test_a_disk_that_refuses(make_cluster, make_origin):
         assert _namespace(node, f"taken-{what}").status == 201
     until(lambda: _disk_of(cluster[0], "r2")["disk"] == "Ok", "r1 hears of it")
     assert "read-only" not in cluster[0].ctl("cluster").stdout
+    await_only(cluster[0])
     assert not glob.glob(os.path.join(node.data, "skein.db.damaged-*"))
 
 
@@ -107,6 +110,7 @@ def test_a_disk_that_does_not_answer(make_cluster, make_origin):
     until(lambda: all(node.get(f"h{i}.example.com").status == 200 for i in range(20)),
           "what others write serves")
     assert set(served) == {200}
+    await_problem(cluster[0], "DiskFailing", "r3", "does not respond")
     for other in cluster.nodes[:2]:
         until(lambda other=other: _disk_of(other, "r3")["state"] == "alive", "nobody suspects r3")
         assert re.search(r"^skein_gossip_deaths_total 0$", other.api.call("GET", "/metrics").text, re.M)

@@ -10,6 +10,7 @@ import pytest
 from support.api import backend, documents, route, tcp_route
 from support.cluster import SKEIND
 from support.ports import free_port
+from support.problems import await_no_problem, await_problem
 from support.proxy_driver import Script, Wire
 from support.wait import SLOW, until
 
@@ -129,8 +130,10 @@ def test_a_port_in_use_is_told_and_tried_again(shared, unique, origin):
     assert status(shared[1], "db", unique)["admitted"] is True
     until(lambda: "a TCP port is not open" in node.log(), "the log reports it")
     assert status(node, "missing", unique)["missingBackends"] == ["nobody"]
+    await_problem(shared[1], "PortUnavailable", f"{unique}/db", "in use", nodes=[node.name])
     taken.close()
     until(lambda: status(node, "db", unique)["admitted"], "it was tried again", 20)
+    await_no_problem(shared[1], "PortUnavailable", f"{unique}/db")
     assert who(node, port) == "one"
 
 

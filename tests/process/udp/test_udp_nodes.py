@@ -16,6 +16,7 @@ from support.cluster import SKEIND
 from support.netns import private_network
 from support.non_owner import start_sharded
 from support.ports import free_port
+from support.problems import await_no_problem, await_only
 from support.service_manager import Manager
 from support.size import sized
 from support.threads import frozen_worker, stopped
@@ -274,9 +275,11 @@ def test_a_blocked_port_between_nodes_is_reported_and_costs_no_query(make_cluste
     until(lambda: warning in front.log(), "the warning is logged")
     until(lambda: f"{front.name} cannot forward traffic to {owner.name} (127.0.0.1:{relay_port}); allow UDP"
           in owner.ctl("cluster").stdout, "the owner shows it too")
+    await_only(front, ("ForwardingBlocked", min(owner.name, front.name)))
 
     gossip_filter.drop()
     until(lambda: unreachable() == [0, 0], "the port works")
+    await_no_problem(front, "ForwardingBlocked")
     port, before = add_route(front, "third", server.address), front.api.metric("skein_udp_flows_total")
     client = stack.enter_context(Client(front.tcp_host, port))
     assert client.ask(b"x") == b"x" and front.api.metric("skein_udp_flows_total") == before
