@@ -41,8 +41,9 @@ static bool is_autoscaled(const struct node *node)
            getenv("KUBERNETES_SERVICE_HOST") != NULL;
 }
 
-static bool find_isolation(const struct gossip *core, struct findings *findings)
+static bool find_isolation(const struct node *node, struct findings *findings)
 {
+    const struct gossip *core = node->control.core;
     struct node_names dead = {0};
     for (size_t i = 1; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
@@ -55,6 +56,9 @@ static bool find_isolation(const struct gossip *core, struct findings *findings)
     }
     if (dead.count > 1) {
         struct problem_finding finding = about(gossip_member_at(core, 0), PROBLEM_NodeIsolated);
+        char reason[FINDING_MESSAGE_MAX];
+        finding.is_covered =
+            readiness_limitation(node, reason, sizeof(reason)) == PROBLEM_ClusterKeyRejected;
         findings_add(findings, &finding, "it reaches no other member: %s are down or cut off",
                      dead.text);
     }
@@ -145,10 +149,22 @@ static void update_history(const struct gossip_member *member, struct member_his
     }
 }
 
+void member_problems_of_joining(const struct node *node, struct findings *findings)
+{
+    const struct gossip_member *self = gossip_member_at(node->control.core, 0);
+    if (node->readiness.config_problem != NULL) {
+        struct problem_finding finding = about(self, PROBLEM_NodeUnconfigured);
+        findings_add(findings, &finding, "%s", node->readiness.config_problem);
+    } else if (time_mono_ms() >= self->state_since_ms + JOINING_MS) {
+        struct problem_finding finding = about(self, PROBLEM_NodeNotReady);
+        findings_add(findings, &finding, "%s", node->startup.reason);
+    }
+}
+
 void member_problems(struct node *node, struct findings *findings)
 {
     const struct gossip *core = node->control.core;
-    bool is_isolated = find_isolation(core, findings);
+    bool is_isolated = find_isolation(node, findings);
     bool clocks_differ = false, is_clock_named = false;
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);

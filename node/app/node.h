@@ -317,9 +317,10 @@ const char *node_restart_reason(void *ctx);
 
 /* ---- node_problems.c, member_problems.c and link_problems.c ---- */
 
-/* As control->find_problems. */
+/* As control->find_problems, which also runs while the node joins. */
 void node_find_problems(struct control *control, struct findings *findings);
 void member_problems(struct node *node, struct findings *findings);
+void member_problems_of_joining(const struct node *node, struct findings *findings);
 void link_problems(const struct node *node, struct findings *findings);
 
 /* ---- metrics.c ---- */

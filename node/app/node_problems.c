@@ -128,6 +128,10 @@ static void add_proxy_fault(void *arg, const struct proxy_fault *fault, const ch
 void node_find_problems(struct control *control, struct findings *findings)
 {
     struct node *node = CONTAINER_OF(control, struct node, control);
+    if (control->phase == NODE_JOINING) {
+        member_problems_of_joining(node, findings);
+        return;
+    }
     member_problems(node, findings);
     link_problems(node, findings);
     cluster_warnings_problems(node, findings);

@@ -388,15 +388,18 @@ static void find_vacancy(const struct vips *vips, const struct vip_entry *entry,
     message_free(&status->base);
 }
 
-/* Whether no member is drained, stopped, dead or joining, which would explain a missing standby. */
-static bool are_all_ready(const struct gossip *core)
+/* A drain, a restart or a selector for one node is a reason to have no standby. */
+static bool expects_standby(const struct vips *vips, const struct vip_entry *entry)
 {
-    for (size_t i = 0; i < gossip_member_count(core); i++) {
-        if (gossip_member_at(core, i)->state != MEMBER_ALIVE || !gossip_member_at(core, i)->ready) {
-            return false;
+    for (size_t i = 1; i < gossip_member_count(vips->control->core); i++) {
+        const struct gossip_member *member = gossip_member_at(vips->control->core, i);
+        struct vips_told told;
+        if (member->state == MEMBER_ALIVE && member->ready &&
+            vips_told_read(vips, entry->key, member->id, &told) && !told.is_unselected) {
+            return true;
         }
     }
-    return true;
+    return false;
 }
 
 /* A holder that most members do not hear is itself the cause. */
@@ -439,7 +442,7 @@ static void find_as_holder(const struct vips *vips, const struct vip_entry *entr
     char *obstacle = vips_is_at_risk(entry, census) ? NULL : failover_obstacle(vips, entry, &seen);
     if (obstacle != NULL) {
         finding.code = PROBLEM_FailoverAtRisk;
-        finding.severity = are_all_ready(vips->control->core) ? SEVERITY_WARNING : SEVERITY_NOTICE;
+        finding.severity = expects_standby(vips, entry) ? SEVERITY_WARNING : SEVERITY_NOTICE;
         findings_add(findings, &finding, "%s", obstacle);
         mem_free(obstacle);
     }

@@ -101,6 +101,20 @@ static bool backend_has_problem(void *arg, const char *backend)
     return found;
 }
 
+/* The status of an object shows its evident problems, and their end, before the next round does. */
+static bool has_own_problem(const struct problems *problems, const struct kind *kind,
+                            const char *id)
+{
+    const struct problem_record *record;
+    for (size_t i = 0; (record = record_of(problems, kind->name, id, i)) != NULL; i++) {
+        if (problem_definition(record->code)->traits != PROBLEM_IS_EVIDENT ||
+            kind->descriptor == &skein__node__descriptor) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool problems_explain_object(void *ctx, const struct kind *kind, const char *id)
 {
     const struct control *control = ctx;
@@ -113,7 +127,7 @@ bool problems_explain_object(void *ctx, const struct kind *kind, const char *id)
     if (kind_is_backend(kind)) {
         return backend_has_problem(control->problems, id);
     }
-    return record_of(control->problems, kind->name, id, 0) != NULL ||
+    return has_own_problem(control->problems, kind, id) ||
            status_any_backend(control->routing, kind, id, backend_has_problem, control->problems);
 }
 

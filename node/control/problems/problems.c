@@ -255,10 +255,12 @@ static void problems_tick(void *state, struct control *control)
     uint64_t now_ms = time_mono_ms();
     follow_members(problems);
     problem_indexes_clear(problems->indexes);
-    if (control->phase != NODE_SERVING || control->ops->is_compiling(control)) {
-        return;
+    if (control->phase != NODE_JOINING) {
+        if (control->phase != NODE_SERVING || control->ops->is_compiling(control)) {
+            return;
+        }
+        MODULES_CALL(control, problems, self, problems->findings);
     }
-    MODULES_CALL(control, problems, self, problems->findings);
     if (control->find_problems != NULL) {
         control->find_problems(control, problems->findings);
     }

@@ -13,7 +13,7 @@ from support.api import backend, documents, route
 from support.cluster import make_key
 from support.pki import Pki
 from support.ports import free_port
-from support.problems import await_no_problem, await_problem
+from support.problems import await_no_problem, await_only
 from support.size import sized
 from support.visit import context_of, visit
 from support.wait import SLOW, until
@@ -161,7 +161,7 @@ def test_a_node_that_was_down(nodes):
     start(late, nodes)
     until(lambda: re.search(r"copy .*key file", late.log()), "r3 says what to do", 20)
     assert "r3" not in members(first)
-    await_problem(late, "ClusterKeyRejected", "r3")
+    await_only(late, ("ClusterKeyRejected", "r3"))
     write_keys(late, *lines(first))
     late.process.send_signal(signal.SIGHUP)
     until(lambda: "r3" in members(first), "r3 is back", 20)

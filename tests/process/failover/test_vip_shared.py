@@ -15,10 +15,10 @@ from net.lab import HOST, VIP, VIP6, ip
 from net.routed import metric
 from net.shared import TUNNEL_PORT, SharedFleet, shares
 from net.tier import apply
+from support import problems
 from support.api import tcp_route
 from support.cluster import BIN
 from support.netns import named_network
-from support.problems import await_no_problem, await_problem
 from support.releases import skeind_of
 from support.upgrade import install
 from support.wait import SLOW, until
@@ -292,11 +292,11 @@ def test_a_port_that_one_node_cannot_serve_stays_with_the_holder(fleet):
                      f"UDP port 443 alone, because it is blocked on {second.name}", f"TCP port {TUNNEL_PORT} alone"):
             until(lambda: text in third.warnings(), text, 30, pause=0.2)
         assert set(shares(holder)) == set(before) and "problem" not in holder.status()
-        await_problem(third, "VirtualAddressFault", "four", f"blocked on {second.name}")
+        problems.await_problem(third, "VirtualAddressFault", "four", f"blocked on {second.name}")
         until(lambda: set(fleet.open_tunnels(15)) <= set(fleet.tunnels_of(holder)), "the holder serves the port")
     second.filter([])
     until(lambda: "blocked" not in holder.warnings(), "the warnings end", 30, pause=0.2)
-    await_no_problem(holder, "VirtualAddressFault")
+    problems.await_no_problem(holder, "VirtualAddressFault")
     until(lambda: set(fleet.open_tunnels(5)) & set(fleet.tunnels_of(second)), "the port is spread again", pause=0.2)
     assert not fleet.broken_tunnels()
 

@@ -79,11 +79,13 @@ def test_lost_database_without_a_peer(make_cluster, site, recovery):
     wait_unready(node, "database was lost")
     with pytest.raises(ConnectionRefusedError):
         node.get("web.test")
+    await_problem(node, "NodeUnconfigured", node.name, "database was lost", severity="Critical")
     if recovery == "peer":
         cluster.restart(cluster[1])
     else:
         node.api.apply(site, ack=None)
     assert node.wait_ready().get("web.test").status == 200
+    await_no_problem(node, "NodeUnconfigured")
 
 
 def test_new_node_with_the_wrong_key(make_cluster, site, tmp_path):
