@@ -18,6 +18,7 @@ import pytest
 from support.feature_site import TCP_CLIENTS
 from support.feature_traffic import HOSTS, add_routes, requests_in_flight, run_changes, run_moves
 from support.link import slow_link
+from support.problems import assert_no_incident
 from support.soak_clients import PROTECTED, IntruderVisit, SoakVisit, run_visits
 from support.soak_site import SoakSite
 from support.wait import SLOW, until
@@ -154,6 +155,13 @@ def check_rest(site, idle):
               60 / SLOW + 15, pause=0.5)
 
 
+def check_silence(site):
+    """Only a node that was killed may have opened an incident."""
+    killed = {("NodeDown", fault.node) for fault in site.journal.faults if fault.kind == "kill"}
+    with recorded(site, "incident"):
+        assert_no_incident(site.owner, *killed)
+
+
 def expect_no_requests(site):
     gauges = requests_in_flight(site)
     assert set(gauges.values()) == {0}, str({name: value for name, value in gauges.items() if value})
@@ -221,6 +229,7 @@ def test_five_nodes_under_traffic_and_faults(link, make_site, show):
         run.result()
 
     check_rest(site, idle)
+    check_silence(site)
     check_exits(site)
     if SECONDS >= GROWTH_FROM_S:
         check_growth(site, samples)

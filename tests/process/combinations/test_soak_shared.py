@@ -17,6 +17,7 @@ from net import https_client
 from net.operations import SharedOperator
 from net.shared import SharedFleet
 from support.cluster import BIN
+from support.problems import assert_no_incident
 from support.wait import until
 
 pytestmark = pytest.mark.soak
@@ -69,4 +70,5 @@ def test_a_shared_address_under_faults(show):
         fleet.close_tunnels(fleet.tunnels)
         until(lambda: (now := usage(steady))[0] <= descriptors + 30 and now[1] <= 1.5 * rules,
               "descriptors and rules return to their level", 75, pause=1)
+        assert_no_incident(steady, *(("NodeDown", node.name) for node in victims))
     show(f"seed {SEED}, {SECONDS:g} s: {dict(counts)}")

@@ -13,6 +13,7 @@ from support import client, releases
 from support.api import address_list, backend, documents, route, tcp_route
 from support.cluster import SKEIND, Cluster, run_skeind, skeinctl
 from support.ports import free_port
+from support.problems import assert_no_incident
 from support.release_site import ELSEWHERE, HOSTS, ReleaseSite, Traffic, assert_full_round, named
 from support.upgrade import Generations, echoes, install, open_tunnel, start_installed
 from support.visit import VERSIONS, context_of, visit
@@ -181,6 +182,7 @@ def test_rolling_upgrade(tmp_path, make_cluster, show, version, size):
         for clients in traffic.values():
             clients.stop()
         assert [failure for clients in traffic.values() for failure in clients.failures] == []
+        assert_no_incident(cluster[0])
         after = objects_of(cluster[0], version)
         assert all(objects_of(node, version) == after for node in cluster)
         assert {key: after.get(key) for key in before["backup"]} == before["backup"]

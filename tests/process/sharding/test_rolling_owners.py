@@ -10,6 +10,7 @@ import pytest
 
 from support.api import backend, documents, route
 from support.origin import Origin
+from support.problems import assert_no_incident, await_only
 from support.size import sized
 from support.wait import until
 
@@ -93,6 +94,9 @@ def test_hosts_stay_spread(make_sharded, size, owners, how, join_s):
     if join_s > 10:  # else a slow machine may take longer than that for a restart, and the last node waits
         until(lambda: all(shares(node) == placed for node in cluster), "each node has its share back", 1)
     until(lambda: all(node.get(host).status == 200 for node in cluster for host in HOSTS[:20]), "all nodes serve")
+    if how != "kill":
+        await_only(cluster[0])
+        assert_no_incident(cluster[0])
 
 
 @pytest.mark.long
