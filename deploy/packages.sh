@@ -22,7 +22,7 @@ packages_test+=(apache2-utils python3-jwt)
 packages_test+=(libnginx-mod-http-modsecurity)
 packages_test+=(pebble knot knot-dnsutils unbound tinyproxy-bin)
 packages_test+=(pdns-server pdns-backend-sqlite3)
-packages_test+=(python3-protobuf nodejs fail2ban)
+packages_test+=(python3-protobuf nodejs fail2ban prometheus-alertmanager)
 packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-identity) # the last three for aioquic
 packages_gate=(ccache clang clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript)
 packages_ci=(npm ansible-core lexicon caddy)
@@ -159,7 +159,7 @@ packages_install() (
     # shellcheck disable=SC2086  # a list of names
     apt-get install -q -y --no-install-recommends $names || exit 1
     for service in caddy nginx prometheus haproxy postgresql unbound varnish varnishncsa fail2ban \
-        mosquitto docker-registry; do
+        mosquitto docker-registry prometheus-alertmanager; do
         case $names in
         *" ${service%ncsa} "*) ! command -v systemctl >/dev/null || systemctl disable "$service" || true ;;
         esac

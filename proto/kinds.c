@@ -10,6 +10,7 @@
 #include "proto/header_secrets.h"
 #include "proto/object.h"
 #include "proto/validate/acme.h"
+#include "proto/validate/alerts.h"
 #include "proto/validate/checks.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/route_auth.h"
@@ -48,12 +49,14 @@ static void keep_settings_secrets(ProtobufCMessage *now, const ProtobufCMessage 
 {
     settings_keep_secrets(now, before);
     tracing_keep_secret(now, before);
+    alerts_keep_secrets(now, before);
     header_secrets_keep(now, before);
 }
 
 static ProtobufCMessage *without_settings_secrets(const ProtobufCMessage *message)
 {
     ProtobufCMessage *copy = tracing_remove_secret(message, settings_without_secrets(message));
+    copy = alerts_remove_secrets(message, copy);
     if (header_secrets_exist(message)) {
         if (copy == NULL) {
             copy = message_copy(message);
@@ -120,7 +123,8 @@ const struct kind kinds[] = {
      .validate = validate_settings,
      .secrets = "spec.tracing.headers spec.acme.eab.hmacKey spec.acme.dns[].rfc2136.secret "
                 "spec.acme.dns[].webhook.authorization spec.acme.fallback.eab.hmacKey "
-                "spec.headers.request[].secretValue "
+                "spec.alerts.webhooks[].url spec.alerts.webhooks[].authorization "
+                "spec.alerts.heartbeat.url spec.headers.request[].secretValue "
                 "spec.headers.response[].secretValue",
      .keep_secrets = keep_settings_secrets,
      .without_secrets = without_settings_secrets,

@@ -1,3 +1,4 @@
 /* Problems with the sending of incidents. */
-X(WebhookFailing, WebhookFailing, WARNING, 0, "A webhook of `Settings.alerts` accepts no messages.",
+X(WebhookFailing, WebhookFailing, WARNING, PROBLEM_IS_EVIDENT,
+  "A webhook or the heartbeat of `Settings.alerts` accepts no requests.",
   "Check its URL and credentials with `skeinctl alerts test`.")

@@ -83,6 +83,9 @@ char *secret_stand_in(const ProtobufCFieldDescriptor *field)
     if (strcmp(field->name, "users") == 0) {
         return mem_printf("user:{PLAIN}%s", digits);
     }
+    if (strcmp(field->name, "url") == 0) {
+        return mem_printf("https://stand-in.invalid/%s", digits);
+    }
     return mem_printf("%s%s", strcmp(field->name, "headers") == 0 ? "name=" : "", digits);
 }
 

@@ -13,6 +13,7 @@
 #include "node/control/explain/explain.h"
 #include "node/control/guard/guards.h"
 #include "node/control/impact/impact.h"
+#include "node/control/incidents/incidents.h"
 #include "node/control/ownership/load.h"
 #include "node/control/policy/policies.h"
 #include "node/control/problems/problems.h"
@@ -525,6 +526,8 @@ const struct admin_ops node_admin_ops = {
     .explain = op_explain,
     .problems = problems_list,
     .has_problem = problems_explain_object,
+    .incidents = incidents_list,
+    .test_alerts = incidents_test_alerts,
     .tier = tier_query,
     .ready = op_ready,
     .is_joining = op_is_joining,

@@ -10,6 +10,7 @@
 #include "proto/fault.h"
 #include "proto/fields.h"
 #include "proto/validate/acme_dns.h"
+#include "proto/validate/alerts.h"
 #include "proto/validate/listener.h"
 #include "proto/validate/rate_limit.h"
 #include "proto/validate/route_auth.h"

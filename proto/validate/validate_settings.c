@@ -2,6 +2,7 @@
  * What makes Settings acceptable: cluster-wide defaults, one object named "default".
  */
 #include "proto/validate/acme.h"
+#include "proto/validate/alerts.h"
 #include "proto/validate/checks.h"
 #include "proto/validate/cluster_ca.h"
 #include "proto/validate/route_cache.h"
@@ -191,6 +192,7 @@ void validate_settings(const ProtobufCMessage *message, struct faults *faults)
     check_health(faults, spec->health_check);
     check_logging(faults, spec);
     tracing_check(faults, spec->tracing);
+    alerts_check(faults, spec->alerts);
     check_settings_cache(faults, spec->cache);
     check_compression(faults, spec->compression);
     check_rest(faults, spec);

@@ -27,6 +27,7 @@ enum fact_topic {
     FACT_CRASHES = 13,  /* crash/crash_guard.c */
     FACT_PROBLEMS = 14, /* problems/problem_table.h */
 
+    FACT_INCIDENTS = 32,     /* incidents/incidents_int.h */
     FACT_ZONE_LOAD = 17,     /* ownership/zone_load.h */
     FACT_BLOCKED_PORTS = 31, /* ownership/blocked_ports.h */
 

@@ -45,7 +45,8 @@ static const struct {
                       "denyLocalAddresses clientPorts acme "
                       "clusterCa"},
     {WARNING_TOKEN, "role namespace expires"},
-    {WARNING_HARDENING, "dropUnusualHeaders upgrades dotSegments mergeSlashes blockCrashingRoutes"},
+    {WARNING_HARDENING, "dropUnusualHeaders upgrades dotSegments mergeSlashes blockCrashingRoutes "
+                        "alerts"},
 };
 
 static bool has_path(const char *paths, const char *text)

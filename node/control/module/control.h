@@ -41,6 +41,7 @@
     X(bans)                                                                                        \
     X(cert_checks)                                                                                 \
     X(problems) /* collects the findings after the ticks of the rows above */                      \
+    X(incidents)                                                                                   \
     X(writes)   /* responds to writers once the rows above have applied their writes */            \
     X(purges)   /* continues with the writes that have just ended */
 

@@ -1361,12 +1361,36 @@ spec:
                         message: "has an unknown field; expected only authorization, ca, format, name, namespaces, severity, url"
                       properties:
                         name: {"description": "A unique name, by which a write without the secrets keeps the stored ones. Required.", "type": "string"}
-                        url: {"description": "The URL to which messages are posted. It is encrypted and never shown. Default: the stored one.", "type": "string"}
+                        url:
+                          description: "The URL to which messages are posted. It is encrypted and never shown. Give text, or `secretKeyRef`."
+                          x-kubernetes-preserve-unknown-fields: true
+                          properties:
+                            secretKeyRef:
+                              type: "object"
+                              description: "The key of a Secret that holds the value."
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                name: {"type": "string", "description": "The name of the Secret."}
+                                namespace: {"type": "string", "description": "The namespace of the Secret."}
+                                key: {"type": "string", "description": "The key in the Secret's data."}
+                              required: ["name", "namespace", "key"]
                         format:
                           description: "The form of the body. Default: `Json`."
                           type: "string"
                           enum: ["Json", "Text", "Alertmanager"]
-                        authorization: {"description": "The value of the Authorization header. It is encrypted and never shown. Default: the stored one.", "type": "string"}
+                        authorization:
+                          description: "The value of the Authorization header. It is encrypted and never shown. Give text, or `secretKeyRef`."
+                          x-kubernetes-preserve-unknown-fields: true
+                          properties:
+                            secretKeyRef:
+                              type: "object"
+                              description: "The key of a Secret that holds the value."
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                name: {"type": "string", "description": "The name of the Secret."}
+                                namespace: {"type": "string", "description": "The namespace of the Secret."}
+                                key: {"type": "string", "description": "The key in the Secret's data."}
+                              required: ["name", "namespace", "key"]
                         ca:
                           description: "PEM certificates that verify the receiver. Default: the system's trust store. Give text, or `secretKeyRef`."
                           x-kubernetes-preserve-unknown-fields: true
@@ -1398,7 +1422,19 @@ spec:
                     - rule: "size(dyn(self)) <= (has(dyn(self).url)?1:0)+(has(dyn(self).interval)?1:0)+(has(dyn(self).ca)?1:0)"
                       message: "has an unknown field; expected only ca, interval, url"
                     properties:
-                      url: {"description": "The URL. It is encrypted and never shown. Default: the stored one.", "type": "string"}
+                      url:
+                        description: "The URL. It is encrypted and never shown. Give text, or `secretKeyRef`."
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          secretKeyRef:
+                            type: "object"
+                            description: "The key of a Secret that holds the value."
+                            x-kubernetes-preserve-unknown-fields: true
+                            properties:
+                              name: {"type": "string", "description": "The name of the Secret."}
+                              namespace: {"type": "string", "description": "The namespace of the Secret."}
+                              key: {"type": "string", "description": "The key in the Secret's data."}
+                            required: ["name", "namespace", "key"]
                       interval:
                         description: "The time between two requests. Default: 1m. Range: 1s to 1d."
                         type: "string"
