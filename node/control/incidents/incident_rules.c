@@ -94,9 +94,8 @@ enum delivery_state delivery_state_of(const Skein__AlertWebhook *webhook,
         return DELIVERY_NONE;
     }
     /* The alert of a duplicate may have labels of its own, so Alertmanager must hear of its end. */
-    if (incident->is_duplicate &&
-        (webhook->format != SKEIN__ALERT_WEBHOOK__FORMAT__Alertmanager ||
-         last->stage < (enum incident_stage)incident->severity)) {
+    if (incident->is_duplicate && (webhook->format != SKEIN__ALERT_WEBHOOK__FORMAT__Alertmanager ||
+                                   last->stage < (enum incident_stage)incident->severity)) {
         return DELIVERY_NONE;
     }
     if (last->stage >= current_stage(incident)) {

@@ -1,0 +1,275 @@
+"""Lasting problems become incidents, which are kept and sent once, also while nodes, disks and links fail."""
+
+import contextlib
+import json
+import os
+import threading
+from pathlib import Path
+
+import pytest
+
+from support import gossip_filter, releases, upgrade
+from support.alerts import Fault, Receiver, await_incident, by_rank, incidents, set_alerts
+from support.cluster import Cluster
+from support.disk import Disk
+from support.netns import private_network
+from support.pki import Pki, server_context
+from support.problems import await_no_problem, await_problem
+from support.tenants import tenant_headers
+from support.wait import SLOW, until
+
+SECRET = "b7c1e0f4a9d2"
+
+
+@pytest.fixture
+def receiver():
+    with Receiver() as made:
+        yield made
+
+
+def beating(receiver):
+    return {"url": f"{receiver.url}/beat", "interval": "1s"}
+
+
+def await_beats(receiver, count=3):
+    """Heartbeats come at most once a second, so they also show that the sender has had its turns."""
+    target = len(receiver.got("beat")) + count
+    until(lambda: len(receiver.got("beat")) >= target, f"{count} more heartbeats", 60)
+
+
+def has_libcurl(node):
+    return "libcurl" in Path(f"/proc/{node.process.pid}/maps").read_text()
+
+
+def try_receivers(node, **body):
+    items = node.api.call("POST", "/v1/alerts/test", body, timeout=60, expect=200).json()["items"]
+    return {item["name"]: item for item in items}
+
+
+def test_receivers_are_validated_kept_secret_and_tested(make_cluster, receiver):
+    node = make_cluster(1, workers=1).start()[0]
+    url = f"{receiver.url}/{SECRET}"
+    for field, webhooks in [
+            ("url", [{"name": "a"}]), ("url", [{"name": "a", "url": f"ftp://{SECRET}/"}]),
+            ("url", [{"name": "a", "url": f"{url}\n"}]), ("url", [{"name": "a", "url": f"http://{SECRET}:x/"}]),
+            ("name", [{"url": url}]), ("name", [{"name": "a", "url": url}] * 2),
+            ("authorization", [{"name": "a", "url": url, "authorization": f"{SECRET}\r\nHost: b"}]),
+            ("authorization", [{"name": "a", "url": "http://u:p@[::1]:9/", "authorization": SECRET}]),
+            ("namespaces[0]", [{"name": "a", "url": url, "namespaces": ["Not A Name"]}])]:
+        text = set_alerts(node, *webhooks, expect=422).text
+        assert f"].{field}" in text and SECRET not in text, text
+    node.api.call("POST", "/v1/alerts/test", {}, expect=404)
+    assert not has_libcurl(node)
+
+    set_alerts(node, {"name": "chat", "url": url, "authorization": f"Bearer {SECRET}"})
+    assert b"alerts" in node.api.call("GET", "/v1/settings/default").body
+    set_alerts(node, {"name": "chat", "format": "Text"})
+    assert try_receivers(node) == {"chat": {"name": "chat", "node": node.name, "ok": True, "status": 200}}
+    request = receiver.got(SECRET)[-1]
+    assert request.headers["Authorization"] == f"Bearer {SECRET}"
+    assert request.headers["Content-Type"].startswith("text/plain") and request.body.startswith("[skein] Test")
+
+    receiver.scripts["/moved"] = lambda _: (307, {"Location": f"{receiver.url}/elsewhere"})
+    receiver.scripts["/strict"] = lambda request: (200 if list(json.loads(request.body)) == ["text"] else 400, {})
+    set_alerts(node, {"name": "chat", "url": f"{url}-new"}, receiver.webhook("moved"), receiver.webhook("strict"),
+               {"name": "gone", "url": f"http://127.0.0.1:{node.http_port}/{SECRET}"},
+               {"name": "manager", "format": "Alertmanager", "url": receiver.url.replace("//", f"//ann:{SECRET}@")},
+               heartbeat={"url": f"{url}-beat"})
+    results = try_receivers(node)
+    assert {name for name, result in results.items() if not result["ok"]} == {"moved", "gone"} and len(results) == 6
+    assert "Authorization" not in receiver.got(f"{SECRET}-new")[-1].headers
+    assert receiver.got("api/v2/alerts")[-1].headers["Authorization"].startswith("Basic ")
+    assert receiver.got(f"{SECRET}-beat")[-1].method == "GET" and not receiver.tried("elsewhere")
+    assert list(try_receivers(node, name="strict")) == ["strict"]
+
+    removal = node.ctl("apply", "--dry-run", "-f", "-", stdin="kind: Settings\nmetadata: {name: default}\nspec: {}")
+    assert "alerts.webhooks would be removed" in removal.stdout + removal.stderr
+    changed = {"kind": "Settings", "metadata": {"name": "default"},
+               "spec": {"alerts": {"webhooks": [{"name": "new", "url": url}]}}}
+    shown = [node.ctl(*args, stdin=json.dumps(changed)) for args in (
+        ("get", "settings", "-o", "yaml"), ("export",), ("history", "settings", "default"), ("audit",),
+        ("diff", "-f", "-"))]
+    assert [result.returncode for result in shown] == [0, 0, 0, 0, 1], [result.stderr for result in shown]
+    assert SECRET not in "".join(result.stdout + result.stderr for result in shown) + json.dumps(results) + node.log()
+    assert not [path for path in Path(node.data).iterdir() if path.is_file() and SECRET.encode() in path.read_bytes()]
+
+
+def test_one_incident_gives_one_message_and_one_resolution(make_cluster, receiver):
+    cluster = make_cluster(3, workers=1).start()
+    node = cluster[0]
+    webhooks = [receiver.webhook("chat"), receiver.webhook("text", format="Text", namespaces=["shop"]),
+                receiver.webhook("blog", namespaces=["blog"])]
+    set_alerts(node, *webhooks, heartbeat=beating(receiver), clusterName="edge")
+    with Fault(node, "shop") as fault:
+        await_beats(receiver)
+        fault.begin()
+        for member in cluster:
+            opened = await_incident(member, fault.subject, deliveries={"chat": "Sent", "text": "Sent"})
+        assert opened["problem"] == await_problem(node, opened["code"], fault.subject)["id"] and "until" not in opened
+        for namespace, expected in (("shop", [opened["id"]]), ("blog", [])):
+            items = node.api.call("GET", "/v1/incidents", headers=tenant_headers(node, namespace)).json()["items"]
+            assert [item["id"] for item in items] == expected and not any("deliveries" in item for item in items)
+
+        webhooks.append(receiver.webhook("added"))
+        set_alerts(node, *webhooks, heartbeat={"interval": "1s"}, clusterName="edge")
+        until(lambda: receiver.told("added", fault.subject), "a new webhook gets the open incident", 30)
+        fault.end()
+        closed = await_incident(node, fault.subject, "Closed", {"chat": "Sent", "text": "Sent", "added": "Sent"})
+    assert closed["id"] == opened["id"] and closed["since"] < closed["until"]
+    set_alerts(node, *webhooks, receiver.webhook("late"), heartbeat={"interval": "1s"})
+    await_beats(receiver)
+    for name in ("chat", "added"):
+        assert receiver.told(name, fault.subject) == [(opened["id"], "Open"), (opened["id"], "Closed")]
+    assert not receiver.got("blog") and not receiver.told("late", fault.subject)
+    texts = [request.body for request in receiver.got("text") if fault.subject in request.body]
+    assert [text.split()[:2] for text in texts] == [["[edge]", opened["severity"]], ["[edge]", "Resolved"]]
+    logs = "".join(member.log() for member in cluster)
+    assert all(f"{event}: incident={opened['id']}" in logs for event in ("incident opened", "incident closed"))
+
+
+def test_incident_outlasts_an_upgrade_a_restart_and_a_full_disk(make_cluster, receiver):
+    node = make_cluster(1, workers=1)[0]
+    disk = Disk(node)
+    node.start(env=disk.env).wait_ready()
+    set_alerts(node, receiver.webhook("chat"), heartbeat=beating(receiver), closeAfter="1h")
+    with Fault(node) as first, Fault(node) as second:
+        disk.does("full")
+        first.begin()
+        opened = await_incident(node, first.subject, deliveries={"chat": "Sent"})
+        await_beats(receiver)
+        revision = node.api.cluster()["revision"]
+        disk.works()
+        until(lambda: node.api.cluster()["revision"] > revision, "the incident is written", 60)
+        node.stop()
+
+        receiver.scripts["/chat"] = lambda _: (503, {})
+        upgrade.start_installed(node)
+        assert incidents(node, first.subject)[0]["id"] == opened["id"]
+        revision = node.api.cluster()["revision"]
+        second.begin()
+        pending = await_incident(node, second.subject, deliveries={"chat": "Pending"})
+        until(lambda: any(pending["id"] in request.body for request in receiver.tried("chat")), "an attempt", 60)
+        until(lambda: node.api.cluster()["revision"] > revision, "the incident is written")
+        with contextlib.closing(upgrade.Generations(node.data)) as generations:
+            generations.upgrade()
+            receiver.scripts.clear()
+            until(lambda: receiver.told("chat", second.subject), "the new process sends", 60)
+            await_beats(receiver)
+            assert await_incident(node, first.subject)["id"] == opened["id"]
+    assert receiver.told("chat", first.subject) == [(opened["id"], "Open")]
+    assert set(receiver.told("chat", second.subject)) == {(pending["id"], "Open")}
+
+
+def test_failing_receivers_delay_no_other(make_cluster, receiver):
+    node = make_cluster(1, workers=1).start()[0]
+    released = threading.Event()
+    with Fault(node) as first, Fault(node) as second, contextlib.ExitStack() as stack:
+        stack.callback(released.set)
+        receiver.scripts["/slow"] = lambda _: (200 if released.wait(150 * SLOW) else 500, {})
+        receiver.scripts["/busy"] = lambda _: (200, {}) if receiver.tried("busy")[1:] else (429, {"Retry-After": "4"})
+        receiver.scripts["/picky"] = lambda request: (400 if first.subject.split("/")[1] in request.body else 200, {})
+        set_alerts(node, *(receiver.webhook(name, namespaces=["default"]) for name in ("slow", "busy", "picky")))
+        first.begin()
+        await_problem(node, "WebhookFailing", "picky", says="status 400")
+        second.begin()
+        await_incident(node, first.subject, deliveries={"slow": "Pending", "busy": "Sent", "picky": "Dropped"})
+        await_incident(node, second.subject, deliveries={"slow": "Pending", "busy": "Sent", "picky": "Sent"})
+        await_no_problem(node, "WebhookFailing", "picky")
+        assert receiver.tried("busy")[1].time - receiver.tried("busy")[0].time >= 3.9
+
+
+def test_another_node_sends_if_the_sender_cannot_or_is_killed(make_cluster, tmp_path):
+    pki = Pki(tmp_path)
+    cluster = make_cluster(3, workers=1)
+    for node in cluster:
+        trusted = Path(node.folder, "trusted.pem")
+        trusted.write_text(Path(pki.authority().cert).read_text())
+        node.start([] if node is cluster[0] else [cluster[0].gossip_address], env={"SSL_CERT_FILE": str(trusted)})
+    first, second, third = by_rank(cluster.wait_ready())
+    Path(first.folder, "trusted.pem").write_text(Path(pki.authority("other").cert).read_text())
+    with Receiver(server_context(pki.leaf("localhost"))) as secure, Receiver() as plain, Fault(first) as fault:
+        set_alerts(first, {"name": "chat", "url": f"https://localhost:{secure.server_port}/chat"},
+                   heartbeat=beating(plain))
+        await_beats(plain)
+        fault.begin()
+        opened = await_incident(third, fault.subject, deliveries={"chat": "Sent"})
+
+        # The sender dies after the receiver has read the resolution, and before it can record that.
+        def kill_sender(_):
+            del secure.scripts["/chat"]
+            first.kill()
+            second.kill()
+            return 200, {}
+
+        secure.scripts["/chat"] = kill_sender
+        fault.end()
+        await_incident(third, fault.subject, "Closed", {"chat": "Sent"})
+        await_beats(plain)
+        told = secure.told("chat", fault.subject)
+        assert told[0] == (opened["id"], "Open") and set(told[1:]) == {(opened["id"], "Closed")}
+
+
+@pytest.fixture
+def separable(tmp_path):
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
+    with private_network(), Receiver() as made:
+        cluster = Cluster(tmp_path, 3, workers=1)
+        try:
+            yield gossip_filter.start_all(cluster), made
+        finally:
+            cluster.stop()
+
+
+@pytest.mark.scale
+def test_incident_leaves_no_node_behind(separable):
+    """A node without TCP to its peers cannot sync, so a write that it misses would take it out of traffic."""
+    cluster, receiver = separable
+    writer, _, cut = by_rank(cluster)
+    set_alerts(writer, receiver.webhook("chat"), heartbeat=beating(receiver))
+    cluster.wait_in_step()
+    revision = writer.api.cluster()["revision"]
+    gossip_filter.drop(*gossip_filter.rules(cluster, cut, "tcp"))
+    until(lambda: receiver.got("chat"), "the broken link is reported", 90)
+    await_beats(receiver, 15)
+    assert [node.api.cluster()["revision"] for node in cluster] == [revision] * 3
+    assert cut.api.is_ready() and cut.api.list("incidents")
+    gossip_filter.drop()
+    until(lambda: cut.api.cluster()["revision"] > revision, "the incident is written after the repair", 90)
+
+
+def test_incidents_of_a_partition_converge(separable):
+    cluster, receiver = separable
+    set_alerts(cluster[0], receiver.webhook("chat"), closeAfter="1h")
+    with Fault(cluster[0]) as fault:
+        gossip_filter.split(cluster, [cluster[2]])
+        await_problem(cluster[2], "NodeIsolated")
+        fault.begin()
+        ids = {await_incident(node, fault.subject, deliveries={"chat": "Sent"})["id"] for node in cluster}
+        assert len(ids) > 1
+        gossip_filter.drop()
+        until(lambda: len({await_incident(node, fault.subject)["id"] for node in cluster}) == 1, "one is left", 60)
+        set_alerts(cluster[0], receiver.webhook("chat"), ack=None)
+        fault.end()
+        closed = await_incident(cluster[2], fault.subject, "Closed", {"chat": "Sent"})
+    assert {id_ for id_, state in receiver.told("chat", fault.subject) if state == "Closed"} == {closed["id"]}
+
+
+@pytest.mark.latest_release
+def test_older_member_replicates_incidents(make_cluster, receiver):
+    cluster = make_cluster(2, workers=1)
+    new, old = cluster
+    new.start().wait_ready()
+    set_alerts(new, receiver.webhook("chat"), closeAfter="1h")
+    old.program = releases.skeind_of(releases.FIFTH)
+    cluster.restart(old)
+    cluster.wait_ready()
+    with Fault(new) as fault:
+        fault.begin()
+        opened = await_incident(new, fault.subject, deliveries={"chat": "Sent"})
+        until(lambda: old.api.metric("skein_objects_unknown_kind_total") > 0, "the older member has the row", 30)
+        assert old.api.is_ready() and receiver.url not in old.api.call("GET", "/v1/settings/default").text
+        new.kill()
+        new.wipe()
+        cluster.restart(new).wait_ready()
+        assert await_incident(new, fault.subject)["id"] == opened["id"]
