@@ -51,8 +51,7 @@ static void check_destination(struct faults *faults, const char *url, const char
 {
     check_pem(faults, "ca", ca, "CERTIFICATE");
     if (url == NULL) {
-        fault_field(faults, "url", "is missing, and none is stored for this receiver");
-        return;
+        return; /* see alerts_warning */
     }
     const struct url_parts parts = url_split(url, strlen(url));
     if (!parts.has_plain_scheme || !is_ascii_line(url, '!') || strchr(url, '#') != NULL) {
@@ -116,6 +115,23 @@ void alerts_check(struct faults *faults, const Skein__Alerts *alerts)
         check_destination(faults, alerts->heartbeat->url, alerts->heartbeat->ca);
     }
     faults_leave(faults, mark);
+}
+
+char *alerts_warning(const Skein__SettingsSpec *spec)
+{
+    const Skein__Alerts *alerts = spec != NULL ? spec->alerts : NULL;
+    for (size_t i = 0; alerts != NULL && i < alerts->n_webhooks; i++) {
+        if (alerts->webhooks[i]->url == NULL) {
+            return mem_printf("alerts.webhooks[%zu].url is missing, so that webhook gets no "
+                              "incidents; exports omit secrets",
+                              i);
+        }
+    }
+    if (alerts != NULL && alerts->heartbeat != NULL && alerts->heartbeat->url == NULL) {
+        return mem_strdup("alerts.heartbeat.url is missing, so no heartbeat is sent; exports omit "
+                          "secrets");
+    }
+    return NULL;
 }
 
 /* ---- the secrets ---- */

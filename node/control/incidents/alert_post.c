@@ -39,10 +39,12 @@ const char *post_failure_text(enum post_outcome outcome, uint32_t status, struct
         return "the receiver's certificate is not trusted, or is for another name";
     case POST_BROKEN:
         return "the receiver sends no valid response";
+    case POST_NO_URL:
+        return "the url is missing, or the node cannot decrypt it";
     case POST_IMPOSSIBLE:
         break;
     }
-    return "the node cannot load libcurl, or cannot decrypt the URL";
+    return "the node cannot load libcurl, or cannot start a thread";
 }
 
 static void hand_back(struct alert_poster *poster, struct alert_post *post)
@@ -171,7 +173,7 @@ void alert_poster_send(struct alert_poster *poster, struct alert_post *post)
         }
     }
     if (poster->client == NULL || post->url == NULL) {
-        post->result.outcome = POST_IMPOSSIBLE;
+        post->result.outcome = post->url == NULL ? POST_NO_URL : POST_IMPOSSIBLE;
         hand_back(poster, post);
         return;
     }

@@ -57,7 +57,8 @@ enum post_outcome {
     POST_TIMED_OUT,
     POST_UNTRUSTED,
     POST_BROKEN,
-    POST_IMPOSSIBLE, /* this node lacks libcurl, or the key for the URL */
+    POST_NO_URL,
+    POST_IMPOSSIBLE, /* this node lacks libcurl, or cannot start a thread */
 };
 
 /* All nodes adopt the highest version. It starts zeroed. */

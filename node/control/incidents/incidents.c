@@ -5,6 +5,7 @@
 
 #include "node/base/ascii.h"
 #include "node/base/log.h"
+#include "node/base/metrics_text.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/facts.h"
@@ -289,6 +290,17 @@ json_t *incidents_list(void *ctx, const char *namespace_, size_t limit)
     return items;
 }
 
+static void incidents_metrics(const void *self, struct buf *out)
+{
+    const struct incidents *incidents = self;
+    size_t unsaved = 0;
+    for (const struct incident_entry *at = incidents->table.entries; at != NULL; at = at->hh.next) {
+        unsaved += at->is_saved ? 0 : 1;
+    }
+    text_gauge(out, "skein_incidents_unsaved",
+               "Incidents whose latest state is only in the memory of the nodes.", unsaved);
+}
+
 /* ---- life cycle ---- */
 
 /* Peers hear of a delivery at once, so that the next sender rarely repeats it. */
@@ -352,6 +364,7 @@ MODULE(incidents) = {
     .turn = incidents_turn,
     .tick = incidents_tick,
     .problems = receivers_problems,
+    .metrics = incidents_metrics,
     .stop = incidents_stop,
     .free = incidents_free,
 };

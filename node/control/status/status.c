@@ -18,6 +18,7 @@
 #include "node/http/h1_head.h"
 #include "proto/compat/unknown.h"
 #include "proto/secrets.h"
+#include "proto/validate/alerts.h"
 #include "proto/validate/route_cache.h"
 #include "proto/validate/route_path.h"
 #include "proto/validate/route_waf.h"
@@ -579,6 +580,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
         status_warn(object, non_tls_warning(routing, NULL));
         status_warn(object, tracing_warning((const Skein__SettingsSpec *)message->spec));
         const Skein__SettingsSpec *spec = (const void *)message->spec;
+        status_warn(object, alerts_warning(spec));
         status_warn(object, header_bytes_warning(spec));
         status_warn(object, literal_star_warning(spec != NULL ? spec->headers : NULL));
         status_http3_settings(routing, object);

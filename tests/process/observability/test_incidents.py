@@ -37,6 +37,10 @@ def await_beats(receiver, count=3):
     until(lambda: len(receiver.got("beat")) >= target, f"{count} more heartbeats", 60)
 
 
+def await_saved(node):
+    until(lambda: node.api.metric("skein_incidents_unsaved") == 0, f"{node.name} has saved its incidents", 90)
+
+
 def has_libcurl(node):
     return "libcurl" in Path(f"/proc/{node.process.pid}/maps").read_text()
 
@@ -50,8 +54,8 @@ def test_receivers_are_validated_kept_secret_and_tested(make_cluster, receiver):
     node = make_cluster(1, workers=1).start()[0]
     url = f"{receiver.url}/{SECRET}"
     for field, webhooks in [
-            ("url", [{"name": "a"}]), ("url", [{"name": "a", "url": f"ftp://{SECRET}/"}]),
-            ("url", [{"name": "a", "url": f"{url}\n"}]), ("url", [{"name": "a", "url": f"http://{SECRET}:x/"}]),
+            ("url", [{"name": "a", "url": f"ftp://{SECRET}/"}]),
+            ("url", [{"name": "a", "url": f"{url}\nx"}]), ("url", [{"name": "a", "url": f"http://{SECRET}:x/"}]),
             ("name", [{"url": url}]), ("name", [{"name": "a", "url": url}] * 2),
             ("authorization", [{"name": "a", "url": url, "authorization": f"{SECRET}\r\nHost: b"}]),
             ("authorization", [{"name": "a", "url": "http://u:p@[::1]:9/", "authorization": SECRET}]),
@@ -61,8 +65,11 @@ def test_receivers_are_validated_kept_secret_and_tested(make_cluster, receiver):
     node.api.call("POST", "/v1/alerts/test", {}, expect=404)
     assert not has_libcurl(node)
 
+    set_alerts(node, {"name": "chat"})
+    assert "url is missing" in node.api.get("settings", "default")["status"]["warnings"][0]
+    assert "url is missing" in try_receivers(node)["chat"]["error"]
     set_alerts(node, {"name": "chat", "url": url, "authorization": f"Bearer {SECRET}"})
-    assert b"alerts" in node.api.call("GET", "/v1/settings/default").body
+    assert node.api.get("settings", "default")["spec"]["alerts"]["webhooks"] == [{"name": "chat"}]
     set_alerts(node, {"name": "chat", "format": "Text"})
     assert try_receivers(node) == {"chat": {"name": "chat", "node": node.name, "ok": True, "status": 200}}
     request = receiver.got(SECRET)[-1]
@@ -137,19 +144,18 @@ def test_incident_outlasts_an_upgrade_a_restart_and_a_full_disk(make_cluster, re
         first.begin()
         opened = await_incident(node, first.subject, deliveries={"chat": "Sent"})
         await_beats(receiver)
-        revision = node.api.cluster()["revision"]
+        assert node.api.metric("skein_incidents_unsaved") > 0
         disk.works()
-        until(lambda: node.api.cluster()["revision"] > revision, "the incident is written", 60)
+        await_saved(node)
         node.stop()
 
         receiver.scripts["/chat"] = lambda _: (503, {})
         upgrade.start_installed(node)
         assert incidents(node, first.subject)[0]["id"] == opened["id"]
-        revision = node.api.cluster()["revision"]
         second.begin()
         pending = await_incident(node, second.subject, deliveries={"chat": "Pending"})
         until(lambda: any(pending["id"] in request.body for request in receiver.tried("chat")), "an attempt", 60)
-        until(lambda: node.api.cluster()["revision"] > revision, "the incident is written")
+        await_saved(node)
         with contextlib.closing(upgrade.Generations(node.data)) as generations:
             generations.upgrade()
             receiver.scripts.clear()
@@ -227,15 +233,18 @@ def test_incident_leaves_no_node_behind(separable):
     cluster, receiver = separable
     writer, _, cut = by_rank(cluster)
     set_alerts(writer, receiver.webhook("chat"), heartbeat=beating(receiver))
-    cluster.wait_in_step()
-    revision = writer.api.cluster()["revision"]
-    gossip_filter.drop(*gossip_filter.rules(cluster, cut, "tcp"))
-    until(lambda: receiver.got("chat"), "the broken link is reported", 90)
-    await_beats(receiver, 15)
+    with Fault(writer) as fault:
+        cluster.wait_in_step()
+        gossip_filter.drop(*gossip_filter.rules(cluster, cut, "tcp"))
+        await_problem(writer, "NodeUnreachable", cut.name, timeout=90)
+        revision = writer.api.cluster()["revision"]
+        fault.begin()
+        await_incident(cut, fault.subject, deliveries={"chat": "Sent"})
+        await_beats(receiver, 15)
     assert [node.api.cluster()["revision"] for node in cluster] == [revision] * 3
-    assert cut.api.is_ready() and cut.api.list("incidents")
+    assert cut.api.is_ready() and cut.api.metric("skein_incidents_unsaved") > 0
     gossip_filter.drop()
-    until(lambda: cut.api.cluster()["revision"] > revision, "the incident is written after the repair", 90)
+    await_saved(cut)
 
 
 def test_incidents_of_a_partition_converge(separable):

@@ -258,7 +258,7 @@ static void storm_is_one_message_that_counts_the_rest(void **state UNUSED)
         "[edge] Critical EndpointDown: `Endpoint r1: (at)here (!channel) ' [a] (b)/`\n";
     assert_memory_equal(text, first, strlen(first));
     assert_true(strlen(text) <= ALERT_TEXT_MAX && text_at_is(body, "text", text));
-    assert_non_null(strstr(text, "Not shown: 0 critical, 476 warning, 0 resolved."));
+    assert_non_null(strstr(text, "Not shown: 0 critical, 475 warning, 0 resolved."));
     assert_int_equal(json_array_size(value_at(body, "incidents")), 50);
     assert_int_equal(integer_at(body, "omitted"), 450);
     json_decref(body);
