@@ -224,10 +224,10 @@ static void follow_problems(struct incidents *incidents)
         if (watch->open != NULL) {
             close_if_due(incidents, watch, is_first, &terms);
         }
-        bool is_over = watch->open == NULL && watch->timer.absent_ms >= terms.close_after_ms;
+        bool is_open = watch->open != NULL && incident_is_open(&watch->open->incident);
         watch->record = NULL;
         watch->open = NULL;
-        if (is_over) {
+        if (!is_open && watch->timer.absent_ms >= terms.close_after_ms) {
             HASH_DEL(incidents->watches, watch);
             mem_free(watch);
         }

@@ -10,11 +10,14 @@ import pytest
 
 from support import gossip_filter, releases, upgrade
 from support.alerts import Fault, Receiver, await_incident, by_rank, incidents, set_alerts
+from support.api import apply, backend, route
 from support.cluster import Cluster
 from support.disk import Disk
 from support.netns import private_network
 from support.pki import Pki, server_context
+from support.ports import free_port
 from support.problems import await_no_problem, await_problem
+from support.size import sized
 from support.tenants import tenant_headers
 from support.wait import SLOW, until
 
@@ -122,9 +125,9 @@ def test_one_incident_gives_one_message_and_one_resolution(make_cluster, receive
         until(lambda: receiver.told("added", fault.subject), "a new webhook gets the open incident", 30)
         fault.end()
         closed = await_incident(node, fault.subject, "Closed", {"chat": "Sent", "text": "Sent", "added": "Sent"})
-    assert closed["id"] == opened["id"] and closed["since"] < closed["until"]
-    set_alerts(node, *webhooks, receiver.webhook("late"), heartbeat={"interval": "1s"})
-    await_beats(receiver)
+        assert closed["id"] == opened["id"] and closed["since"] < closed["until"]
+        set_alerts(node, *webhooks, receiver.webhook("late"), heartbeat={"interval": "1s"}, openAfter="1h")
+        await_beats(receiver)
     for name in ("chat", "added"):
         assert receiver.told(name, fault.subject) == [(opened["id"], "Open"), (opened["id"], "Closed")]
     assert not receiver.got("blog") and not receiver.told("late", fault.subject)
@@ -184,6 +187,35 @@ def test_failing_receivers_delay_no_other(make_cluster, receiver):
         assert receiver.tried("busy")[1].time - receiver.tried("busy")[0].time >= 3.9
 
 
+def test_storm_becomes_few_messages(make_cluster, receiver):
+    node = make_cluster(1, workers=1).start()[0]
+    count, port = sized(120, 450), free_port()
+    set_alerts(node, receiver.webhook("chat", namespaces=[f"team{i}" for i in range(5)]), closeAfter="1h")
+    check = {"type": "Tcp", "interval": "3s", "fall": 1}
+    apply(node, *(item for i in range(count) for item in (
+        backend(f"b{i}", f"127.9.{i // 200}.{1 + i % 200}:{port}", namespace=f"team{i % 5}", healthCheck=check),
+        route(f"r{i}", f"r{i}.test", f"b{i}", namespace=f"team{i % 5}"))))
+
+    def bodies():
+        return [json.loads(request.body) for request in receiver.got("chat")]
+
+    until(lambda: sum(len(body["incidents"]) + body["omitted"] for body in bodies()) >= count, "all are told", 90)
+    assert len(bodies()) <= 6 + (receiver.got("chat")[-1].time - receiver.got("chat")[0].time + 5) / 15
+    assert all(len(body["content"]) <= 2000 for body in bodies())
+    await_saved(node)
+
+
+@pytest.mark.scale
+def test_incident_does_not_make_an_empty_node_look_configured(make_cluster):
+    node = make_cluster(1, workers=1).start()[0]
+    node.stop()
+    Path(node.data, "skein.db").write_bytes(b"damaged" * 1000)
+    node.start()
+    until(lambda: node.api.list("incidents"), "the lost database is an incident", 90)
+    assert node.api.metric("skein_incidents_unsaved") == 1
+    assert node.api.cluster()["revision"] == 0 and not node.api.is_ready()
+
+
 def test_another_node_sends_if_the_sender_cannot_or_is_killed(make_cluster, tmp_path):
     pki = Pki(tmp_path)
     cluster = make_cluster(3, workers=1)
@@ -203,12 +235,14 @@ def test_another_node_sends_if_the_sender_cannot_or_is_killed(make_cluster, tmp_
         # The sender dies after the receiver has read the resolution, and before it can record that.
         def kill_sender(_):
             del secure.scripts["/chat"]
+            await_incident(third, fault.subject, "Closed")
             first.kill()
             second.kill()
             return 200, {}
 
         secure.scripts["/chat"] = kill_sender
         fault.end()
+        until(lambda: cluster.running() == [third], "the senders are killed", 60)
         await_incident(third, fault.subject, "Closed", {"chat": "Sent"})
         await_beats(plain)
         told = secure.told("chat", fault.subject)

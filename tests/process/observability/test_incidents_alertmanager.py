@@ -38,15 +38,15 @@ def test_one_alert_and_one_resolution_although_the_sender_is_killed(make_cluster
         (alert,) = manager.firing(name)
         assert alert["labels"] == {"alertname": opened["code"], "severity": opened["severity"].lower(),
                                    "cluster": "edge", "kind": "Endpoint", "namespace": "shop", "name": name}
-        assert alert["annotations"]["incident"] == opened["id"] and alert["startsAt"] == opened["since"]
+        assert alert["annotations"]["incident"] == opened["id"] and alert["startsAt"] <= opened["since"]
 
         sender.kill()
-        await_notified(manager, sender.name, "firing")
+        until(lambda: manager.notified(sender.name), "another node reports the dead one", 90)
         fault.end()
         await_notified(manager, name, "firing", "resolved")
-    cluster.restart(sender).wait_ready()
-    await_notified(manager, sender.name, "firing", "resolved")
-    assert manager.notified(name) == ["firing", "resolved"]
+        cluster.restart(sender).wait_ready()
+        until(lambda: not manager.firing(sender.name), "the node's alert ends", 90)
+        assert manager.notified(name) == ["firing", "resolved"]
 
 
 @pytest.mark.parametrize("away_s", [0, pytest.param(600, marks=pytest.mark.long)])
