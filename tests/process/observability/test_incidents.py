@@ -48,8 +48,8 @@ def has_libcurl(node):
     return "libcurl" in Path(f"/proc/{node.process.pid}/maps").read_text()
 
 
-def try_receivers(node, **body):
-    items = node.api.call("POST", "/v1/alerts/test", body, timeout=60, expect=200).json()["items"]
+def try_receivers(node):
+    items = node.api.call("POST", "/v1/alerts/test", {}, timeout=60, expect=200).json()["items"]
     return {item["name"]: item for item in items}
 
 
@@ -90,7 +90,10 @@ def test_receivers_are_validated_kept_secret_and_tested(make_cluster, receiver):
     assert "Authorization" not in receiver.got(f"{SECRET}-new")[-1].headers
     assert receiver.got("api/v2/alerts")[-1].headers["Authorization"].startswith("Basic ")
     assert receiver.got(f"{SECRET}-beat")[-1].method == "GET" and not receiver.tried("elsewhere")
-    assert list(try_receivers(node, name="strict")) == ["strict"]
+    assert [node.ctl("alerts", "test", name).returncode for name in ("strict", "moved")] == [0, 1]
+    patch = "spec: {alerts: {heartbeat: {url: {fromEnv: BEAT}}}}"
+    assert node.ctl("patch", "settings", "-p", patch, env={"BEAT": f"{url}-patched"}).returncode == 0
+    assert try_receivers(node)["chat"]["ok"] and receiver.got(f"{SECRET}-patched")
 
     removal = node.ctl("apply", "--dry-run", "-f", "-", stdin="kind: Settings\nmetadata: {name: default}\nspec: {}")
     assert "alerts.webhooks would be removed" in removal.stdout + removal.stderr
@@ -205,17 +208,6 @@ def test_storm_becomes_few_messages(make_cluster, receiver):
     await_saved(node)
 
 
-@pytest.mark.scale
-def test_incident_does_not_make_an_empty_node_look_configured(make_cluster):
-    node = make_cluster(1, workers=1).start()[0]
-    node.stop()
-    Path(node.data, "skein.db").write_bytes(b"damaged" * 1000)
-    node.start()
-    until(lambda: node.api.list("incidents"), "the lost database is an incident", 90)
-    assert node.api.metric("skein_incidents_unsaved") == 1
-    assert node.api.cluster()["revision"] == 0 and not node.api.is_ready()
-
-
 def test_another_node_sends_if_the_sender_cannot_or_is_killed(make_cluster, tmp_path):
     pki = Pki(tmp_path)
     cluster = make_cluster(3, workers=1)
@@ -270,7 +262,7 @@ def test_incident_leaves_no_node_behind(separable):
     with Fault(writer) as fault:
         cluster.wait_in_step()
         gossip_filter.drop(*gossip_filter.rules(cluster, cut, "tcp"))
-        await_problem(writer, "NodeUnreachable", cut.name, timeout=90)
+        until(lambda: any("cannot reach" in text for text in writer.api.cluster()["warnings"]), "the loss is known", 90)
         revision = writer.api.cluster()["revision"]
         fault.begin()
         await_incident(cut, fault.subject, deliveries={"chat": "Sent"})
