@@ -48,7 +48,7 @@ static inline void *fact_unpack(const struct gossip *core, uint64_t member, enum
 {
     const void *value;
     size_t len;
-    return gossip_fact_find(core, member, topic, key, key_len, &value, &len)
+    return gossip_fact_find(core, member, (uint16_t)topic, key, key_len, &value, &len)
                ? protobuf_c_message_unpack(type, NULL, len, value)
                : NULL;
 }

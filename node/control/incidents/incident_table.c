@@ -116,7 +116,7 @@ bool incident_table_has_room(const struct incident_table *table, const struct in
     for (const struct incident_entry *at = table->entries; at != NULL; at = at->hh.next) {
         if (incident_is_open(&at->incident)) {
             in_group += at->group == group ? 1 : 0;
-            in_namespaces += at->group->name[0] != '\0' ? 1 : 0;
+            in_namespaces += incident_namespace_len(&at->incident) != 0 ? 1 : 0;
         }
     }
     return in_group < NAMESPACE_INCIDENTS_MAX &&

@@ -42,8 +42,8 @@
     X(cert_checks)                                                                                 \
     X(problems) /* collects the findings after the ticks of the rows above */                      \
     X(incidents)                                                                                   \
-    X(writes)   /* responds to writers once the rows above have applied their writes */            \
-    X(purges)   /* continues with the writes that have just ended */
+    X(writes) /* responds to writers once the rows above have applied their writes */              \
+    X(purges) /* continues with the writes that have just ended */
 
 #define X(name) MODULE_##name,
 enum module_id { MODULE_TABLE(X) MODULE_NONE };
