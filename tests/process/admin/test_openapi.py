@@ -15,6 +15,7 @@ from jsonschema import Draft202012Validator
 from support.api import route
 from support.cluster import TOP, Node
 from support.openapi import Contract
+from support.ports import free_port
 from support.showcase import HOST, showcase
 from support.size import sized
 from support.wait import until
@@ -148,6 +149,10 @@ def node_operations(call):
     assert call("GET", "/v1/bans?limit=1")["continue"]
     call("POST", "/v1/unban", {"addresses": ["192.0.2.7"]})
     call("POST", "/v1/backup")
+    webhook = {"name": "chat", "url": f"http://127.0.0.1:{free_port()}/"}
+    call("PATCH", "/v1/settings/default", {"spec": {"alerts": {"webhooks": [webhook]}}})
+    assert call("POST", "/v1/alerts/test", {"name": "chat"})["items"][0]["error"]
+    call("PATCH", "/v1/settings/default", {"spec": {"alerts": None}})
 
 
 def object_operations(call):

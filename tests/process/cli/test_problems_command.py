@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from support.alerts import await_incident, set_alerts
 from support.api import apply, backend, route
 from support.cluster import TOP, skeinctl
 from support.openapi import Contract
@@ -137,6 +138,33 @@ def test_the_users_of_a_faulty_endpoint_are_troubled(node, make_origin):
     assert listed(node, "namespace=guest") == [("ObjectImpaired", "Route", "guest/visit")]
     assert dead not in json.dumps(get(node, "namespace=guest"))
     assert ("ObjectImpaired", "Route", "guest/visit") not in listed(node), "an admin sees the cause"
+
+
+def test_the_timeline_shows_the_change_before_an_incident(node):
+    def events(*words):
+        result = node.ctl("incidents", "-n", "late", *words)
+        assert result.returncode == 0, result.stderr
+        return [line.split()[1:5] for line in result.stdout.splitlines()[1:]]
+
+    dead, check = f"127.0.0.1:{free_port()}", {"type": "Tcp", "interval": "100ms", "fall": 1}
+    set_alerts(node, {"name": "chat", "url": f"http://{dead}/"}, openAfter="1s", closeAfter="1s")
+    node.api.apply(route("web", "late.test", "web", namespace="late"))
+    node.api.apply(backend("web", dead, namespace="late", healthCheck=check))
+    await_incident(node, f"late/{dead}")
+    incident, *changes = events()
+    assert incident[1:] == ["Endpoint", f"late/web/{dead}", "open"] and events("--no-changes", "--open") == [incident]
+    assert [row[:3] for row in changes] == [["change", "Backend", "late/web"], ["change", "Route", "late/web"]]
+    assert Contract(node.api).call("GET", "/v1/incidents")["items"][0]["deliveries"]
+
+    node.api.delete("backends", "web", "late")
+    end = await_incident(node, f"late/{dead}", "Closed")["until"]
+    assert [row[3] for row in events()] == ["-", end, "-", "-"] and events("--no-changes", "--open") == []
+    assert len(json.loads(node.ctl("incidents", "-n", "late", "-o", "json").stdout)["changes"]) == 3
+
+    tested = node.ctl("alerts", "test")
+    assert tested.returncode == 1 and re.search(r"^chat +r1 +false ", tested.stdout, re.M)
+    assert "/v1/alerts/test" in [record["path"] for record in node.api.list("audit")]
+    set_alerts(node)
 
 
 def test_a_dead_node(make_cluster):
