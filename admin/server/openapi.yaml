@@ -609,6 +609,7 @@ schemas:
       port: {type: integer, description: The port of the request.}
       listener: {type: string, description: The Listener that receives the request.}
       problems: {type: array, items: {type: string}, description: The problems that the route's status reports.}
+      certificate: {type: string, description: "The Certificate that the client gets, if the route's namespace has it."}
       problemRecords: {type: array, items: {$ref: "#/components/schemas/ProblemRecord"},
         description: "The listed problems of the route, its Certificate, Backends and endpoints."}
       certificate: {type: string, description: "The Certificate that the client would get, if it is in the route's namespace."}

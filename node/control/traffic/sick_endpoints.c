@@ -50,7 +50,8 @@ struct backend_symptoms {
     size_t count;
     size_t severe_count;
     bool has_server; /* some address takes requests, and does not fail them */
-    bool is_pinned;  /* a client can choose its endpoint */
+    bool is_hashed;  /* with either of these two, a client can choose its endpoint */
+    bool is_sticky;
     bool is_unsettled;
     size_t routes_read;
 };
@@ -140,9 +141,13 @@ static void diagnose(const struct sick_endpoints *sick, struct proxy_verdict ver
         };
         symptom->code = codes[verdict.symptom];
         symptom->cause = verdict_cause(verdict);
-        /* One client can get endpoints ejected, or burden one that it is bound to. failures.c
-         * raises the severity if several clients suffer. */
-        symptom->is_notice = is_ejected || all->is_pinned;
+        /* One client can get endpoints ejected, or burden one that it is bound to. The failures of
+         * sticky clients are no symptom. failure_problems.c counts the clients that suffer. */
+        symptom->is_notice = is_ejected || all->is_hashed;
+        if (verdict.symptom == SYMPTOM_SLOW) {
+            symptom->is_notice |=
+                all->is_sticky || !verdicts_is_slow(sick->verdicts, node->pool, &symptom->addr);
+        }
     }
 }
 
@@ -171,7 +176,7 @@ static void examine_endpoint(const struct sick_endpoints *sick, const struct end
     for (size_t i = 0; i < count; i++) {
         struct proxy_verdict verdict;
         struct symptom symptom = {.node = node, .addr = addrs[i]};
-        if (!backend_verdict(node->pool->backend, &addrs[i], &verdict)) {
+        if (!verdicts_local(sick->verdicts, node->pool, &addrs[i], &verdict)) {
             continue;
         }
         if (verdict.reason == VERDICT_DRAINING) {
@@ -203,8 +208,8 @@ static void examine_endpoint(const struct sick_endpoints *sick, const struct end
 static bool read_stickiness(void *arg, const struct route *route)
 {
     struct backend_symptoms *all = arg;
-    all->is_pinned = route_spec(route_object(route))->sticky != NULL;
-    return !all->is_pinned && ++all->routes_read < ROUTES_READ_MAX;
+    all->is_sticky = route_spec(route_object(route))->sticky != NULL;
+    return !all->is_sticky && ++all->routes_read < ROUTES_READ_MAX;
 }
 
 static const char *describe(const struct sick_endpoints *sick, const struct symptom *symptom,
@@ -292,7 +297,7 @@ static bool examine_backend(struct sick_endpoints *sick, const char *name,
     struct routing_mark mark = routing_mark(sick->routing);
     struct backend_symptoms all = {0};
     pool_routes_each(pool, read_stickiness, &all);
-    all.is_pinned |= pool_spec(pool)->balance == SKEIN__BACKEND_SPEC__BALANCE__Hash;
+    all.is_hashed = pool_spec(pool)->balance == SKEIN__BACKEND_SPEC__BALANCE__Hash;
     for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
         examine_endpoint(sick, node, &all);
     }

@@ -110,7 +110,7 @@ static void on_flow(void *tier, const struct proxy_flow *flow)
 {
     meter_add(((struct tier *)tier)->meter, flow);
     recent_failures_add_flow(((struct tier *)tier)->recent, flow);
-    verdicts_note_flow(((struct tier *)tier)->verdicts, flow->key);
+    verdicts_note_flow(((struct tier *)tier)->verdicts, flow);
     refusals_add(&((struct tier *)tier)->refusing, flow);
 }
 

@@ -10,6 +10,7 @@
 #include "node/base/mem.h"
 #include "node/control/cluster/membership.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/traffic/latencies.h"
 #include "node/control/traffic/series.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
@@ -42,6 +43,7 @@ struct verdicts {
     json_t *backends; /* a set of those that the next tick examines */
     json_t *counts;   /* namespace -> how many of its endpoints are tracked */
     struct tracked_endpoint *tracked;
+    struct timed_backend *latencies;
 };
 
 /* A verdict and where it comes from. */
@@ -55,7 +57,7 @@ struct finding {
 struct verdicts *verdicts_new(struct routing *routing, struct reports *reports)
 {
     struct verdicts *verdicts = mem_new(sizeof(*verdicts));
-    *verdicts = (struct verdicts){routing, reports, json_object(), json_object(), NULL};
+    *verdicts = (struct verdicts){routing, reports, json_object(), json_object(), NULL, NULL};
     return verdicts;
 }
 
@@ -68,6 +70,7 @@ void verdicts_free(struct verdicts *verdicts)
         mem_free(tracked);
         tracked = next;
     }
+    latencies_free(&verdicts->latencies);
     json_decref(verdicts->backends);
     json_decref(verdicts->counts);
     mem_free(verdicts);
@@ -87,6 +90,25 @@ static bool is_worse(struct proxy_verdict verdict, struct proxy_verdict other)
                                           : verdict.symptom > other.symptom;
 }
 
+bool verdicts_is_slow(const struct verdicts *verdicts, const struct pool *pool,
+                      const struct addr *addr)
+{
+    return latencies_is_slow(verdicts->latencies, pool->name, addr);
+}
+
+bool verdicts_local(const struct verdicts *verdicts, const struct pool *pool,
+                    const struct addr *addr, struct proxy_verdict *ret_verdict)
+{
+    if (!backend_verdict(pool->backend, addr, ret_verdict)) {
+        return false;
+    }
+    if (ret_verdict->reason <= VERDICT_AVOIDED && ret_verdict->symptom == SYMPTOM_NONE &&
+        verdicts_is_slow(verdicts, pool, addr)) {
+        ret_verdict->symptom = SYMPTOM_SLOW;
+    }
+    return true;
+}
+
 /* The worst verdict of this node on some addresses. False: it does not serve them. */
 static bool find_local(const struct verdicts *verdicts, const struct pool *pool,
                        const struct addr *addrs, size_t count, struct finding *ret_finding)
@@ -94,7 +116,7 @@ static bool find_local(const struct verdicts *verdicts, const struct pool *pool,
     *ret_finding = (struct finding){0};
     for (size_t i = 0; pool->backend != NULL && i < count; i++) {
         struct proxy_verdict verdict;
-        if (backend_verdict(pool->backend, &addrs[i], &verdict) &&
+        if (verdicts_local(verdicts, pool, &addrs[i], &verdict) &&
             (!ret_finding->is_local || is_worse(verdict, ret_finding->verdict))) {
             *ret_finding = (struct finding){.verdict = verdict, .is_local = true};
             (void)addr_format(&addrs[i], ret_finding->address);
@@ -238,10 +260,11 @@ static void track(struct verdicts *verdicts, const char *id, struct proxy_verdic
     tracked->history |= 1;
 }
 
-static void examine_backend(struct verdicts *verdicts, const char *name)
+static void examine_backend(void *arg, const char *name)
 {
+    struct verdicts *verdicts = arg;
     const struct pool *pool = pool_named(verdicts->routing, name);
-    if (pool == NULL || pool->backend == NULL || !backend_has_trouble(pool->backend)) {
+    if (pool == NULL || pool->backend == NULL) {
         return;
     }
     struct routing_mark mark = routing_mark(verdicts->routing);
@@ -282,9 +305,10 @@ void verdicts_note_backend(struct verdicts *verdicts, const char *backend)
     (void)json_object_set_new_nocheck(verdicts->backends, backend, json_true());
 }
 
-void verdicts_note_flow(struct verdicts *verdicts, const char *flow_key)
+void verdicts_note_flow(struct verdicts *verdicts, const struct proxy_flow *flow)
 {
-    const char *rest = flow_key != NULL ? flow_key + flow_key_prefix(flow_key, 2) : "";
+    const char *rest = flow->key != NULL ? flow->key + flow_key_prefix(flow->key, 2) : "";
+    latencies_add(&verdicts->latencies, flow);
     if (rest[0] != '\0') {
         (void)json_object_setn_new_nocheck(verdicts->backends, rest + 1,
                                            flow_key_prefix(rest + 1, 1), json_true());
@@ -293,9 +317,13 @@ void verdicts_note_flow(struct verdicts *verdicts, const char *flow_key)
 
 void verdicts_tick(struct verdicts *verdicts)
 {
+    latencies_tick(&verdicts->latencies, examine_backend, verdicts);
     for (void *at = json_object_iter(verdicts->backends); at != NULL;
          at = json_object_iter_next(verdicts->backends, at)) {
-        examine_backend(verdicts, json_object_iter_key(at));
+        const struct pool *pool = pool_named(verdicts->routing, json_object_iter_key(at));
+        if (pool != NULL && pool->backend != NULL && backend_has_trouble(pool->backend)) {
+            examine_backend(verdicts, pool->name);
+        }
     }
     (void)json_object_clear(verdicts->backends);
     struct tracked_endpoint *tracked = verdicts->tracked;

@@ -12,6 +12,8 @@
 
 struct endpoint_node;
 struct object;
+struct pool;
+struct proxy_flow;
 struct routing;
 struct verdicts;
 
@@ -20,13 +22,19 @@ struct verdicts *verdicts_new(struct routing *routing, struct reports *reports);
 void verdicts_free(struct verdicts *verdicts);
 
 /* The next tick examines the Backend of this flow. */
-void verdicts_note_flow(struct verdicts *verdicts, const char *flow_key);
+void verdicts_note_flow(struct verdicts *verdicts, const struct proxy_flow *flow);
 /* The same for a Backend with a failed connect, which no flow may show: the Backends of
  * subrequests have none, and a TCP connection counts late. */
 void verdicts_note_backend(struct verdicts *verdicts, const char *backend);
 /* Call once per second. It examines only Backends that have traffic or a report. */
 void verdicts_tick(struct verdicts *verdicts);
 
+/* This node's present verdict on an address of a pool that has a backend. False: there is none. */
+bool verdicts_local(const struct verdicts *verdicts, const struct pool *pool,
+                    const struct addr *addr, struct proxy_verdict *ret_verdict);
+/* Whether its response times show that it is slow. It may otherwise be avoided as merely busy. */
+bool verdicts_is_slow(const struct verdicts *verdicts, const struct pool *pool,
+                      const struct addr *addr);
 /* Whether this node reports a lasting verdict on the endpoint. */
 bool verdicts_is_reported(const struct verdicts *verdicts, const char *id);
 

@@ -124,10 +124,12 @@ def test_health_checks_name_a_few_endpoints_and_sum_up_many(shared, unique, make
     await_listed(shared[2], unique)
 
 
-def test_a_slow_endpoint(shared, unique, make_origin):
-    slow = make_origin("slow", delay=2)
-    host = deploy(shared, unique, make_origin("a").address, make_origin("b").address, slow.address)
-    with Load([shared[0].http_port], host, clients=8, pause=0.02):
+@pytest.mark.parametrize("balance, clients", [("Random", 8), ("Random", 1), ("RoundRobin", 2)])
+def test_a_slow_endpoint(shared, unique, make_origin, balance, clients):
+    slow = make_origin("slow", delay=1.1)
+    host = deploy(shared, unique, make_origin("a").address, make_origin("b").address, slow.address,
+                  backend_spec={"balance": balance})
+    with Load([shared[0].http_port], host, clients=clients, pause=0.05):
         await_problem(shared[1], "EndpointSlow", f"{unique}/{slow.address}", severity="Warning")
         slow.delay = 0
         await_no_problem(shared[1], "EndpointSlow", f"{unique}/{slow.address}")

@@ -1,6 +1,7 @@
 /*
  * How the reports of several members add up to one problem.
  */
+#include "node/base/cidr.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/membership.h"
 #include "node/control/problems/problem_table.h"
