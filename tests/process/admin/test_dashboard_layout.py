@@ -88,8 +88,8 @@ def test_each_page_has_its_url_and_title(cluster, page):
 def test_a_page_requests_only_what_it_shows(cluster, page):
     for name, expected in (("routes", {"routes"}), ("backends", {"backends"}),
                            ("certificates", {"certificates", "routes"}),
-                           ("nodes", {"traffic", "virtualaddresses", "shards"}),
-                           ("changes", {"history", "conflicts", "audit"})):
+                           ("nodes", {"traffic", "virtualaddresses", "shards", "problems"}),
+                           ("changes", {"history", "incidents", "conflicts", "audit"})):
         page.open(f"{cluster[0].url}/#page={name}")
         loaded(page)
         paths = {urlsplit(event["params"]["request"]["url"]).path for event in page.events
