@@ -612,7 +612,6 @@ schemas:
       certificate: {type: string, description: "The Certificate that the client gets, if the route's namespace has it."}
       problemRecords: {type: array, items: {$ref: "#/components/schemas/ProblemRecord"},
         description: "The listed problems of the route, its Certificate, Backends and endpoints."}
-      certificate: {type: string, description: "The Certificate that the client would get, if it is in the route's namespace."}
       matchedHost: {type: string, description: The exact or wildcard host that matches.}
       route: {type: string, description: "The matching route, as NAMESPACE/NAME."}
       action: {type: string, description: What the route does with the request.}
