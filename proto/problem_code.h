@@ -22,9 +22,6 @@ enum problem_trait {
     PROBLEM_ON_REQUEST = 2,
     /* The status of the subject has no sentence of its own for it, and gets the message. */
     PROBLEM_JOINS_STATUS = 4,
-    /* It is taken from the subject's status, which shows a repair a moment earlier. Only the status
-     * therefore decides whether the subject is troubled. */
-    PROBLEM_FOLLOWS_STATUS = 8,
 };
 
 /*

@@ -97,7 +97,7 @@ X(IssuerFailing, IssuerFailing, WARNING, PROBLEM_IS_EVIDENT,
 X(DnsProviderFailing, DnsProviderFailing, WARNING, PROBLEM_IS_EVIDENT,
   "A DNS provider of `Settings.acme` does not add or remove TXT records.",
   "Check its server and credentials, or the program of `acme.dnsCommand`.")
-X(OrderFailing, OrderFailing, WARNING, PROBLEM_IS_EVIDENT | PROBLEM_FOLLOWS_STATUS,
+X(OrderFailing, OrderFailing, WARNING, PROBLEM_IS_EVIDENT,
   "The order of a certificate for a route fails.",
   "Point the host's DNS records at the cluster, and open ports 80 and 443 to the CA.")
 X(SignInFailing, SignInFailing, WARNING, 0,
