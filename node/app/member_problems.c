@@ -18,6 +18,7 @@ enum {
     RELAPSE_HOLD_MS = 30000, /* so it must stay alive for this long */
     STOPPED_MS = 10 * 60000, /* allows for a reboot */
     JOINING_MS = 45000,
+    SILENCE_MS = 8000, /* several probe intervals of every profile */
 };
 
 static struct problem_finding about(const struct gossip_member *member, enum problem_code code)
@@ -41,28 +42,34 @@ static bool is_autoscaled(const struct node *node)
            getenv("KUBERNETES_SERVICE_HOST") != NULL;
 }
 
+/* A node that is cut off doubts itself, so it may take a minute to declare all members dead. */
 static bool find_isolation(const struct node *node, struct findings *findings)
 {
     const struct gossip *core = node->control.core;
-    struct node_names dead = {0};
+    const struct gossip_member *self = gossip_member_at(core, 0);
+    struct node_names lost = {0};
+    bool has_failure = false;
     for (size_t i = 1; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
-        if (status_is_running(member)) {
+        uint64_t heard_ms = MAX(member->heard_ms, self->state_since_ms);
+        if (status_is_running(member) && time_mono_ms() < heard_ms + SILENCE_MS) {
             return false;
         }
-        if (member->state == MEMBER_DEAD && !is_replaced(core, member)) {
-            node_names_add(&dead, member->name);
+        if (status_is_running(member) ||
+            (member->state == MEMBER_DEAD && !is_replaced(core, member))) {
+            node_names_add(&lost, member->name);
+            has_failure = has_failure || member->state != MEMBER_ALIVE;
         }
     }
-    if (dead.count > 1) {
-        struct problem_finding finding = about(gossip_member_at(core, 0), PROBLEM_NodeIsolated);
-        char reason[FINDING_MESSAGE_MAX];
-        finding.is_covered =
-            readiness_limitation(node, reason, sizeof(reason)) == PROBLEM_ClusterKeyRejected;
-        findings_add(findings, &finding, "it reaches no other member: %s are down or cut off",
-                     dead.text);
+    if (lost.count < 2 || !has_failure) {
+        return false;
     }
-    return dead.count > 1;
+    char reason[FINDING_MESSAGE_MAX];
+    struct problem_finding finding = about(self, PROBLEM_NodeIsolated);
+    finding.is_covered =
+        readiness_limitation(node, reason, sizeof(reason)) == PROBLEM_ClusterKeyRejected;
+    findings_add(findings, &finding, "it hears no other member: %s are down or cut off", lost.text);
+    return true;
 }
 
 static void find_absence(const struct node *node, const struct gossip_member *member,
@@ -182,6 +189,9 @@ void member_problems(struct node *node, struct findings *findings)
             is_clock_named = is_clock_named || (condition.fitness.faults & FITNESS_CLOCK) != 0;
         }
         clocks_differ = clocks_differ || gossip_clock_differs(core, member);
+    }
+    if (!is_isolated) {
+        link_problems(node, findings);
     }
     if (clocks_differ && !is_clock_named) {
         const struct problem_finding finding = {

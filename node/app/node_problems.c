@@ -133,7 +133,6 @@ void node_find_problems(struct control *control, struct findings *findings)
         return;
     }
     member_problems(node, findings);
-    link_problems(node, findings);
     cluster_warnings_problems(node, findings);
     find_own(node, findings);
     find_deletions(control->core, findings);

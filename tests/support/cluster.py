@@ -127,7 +127,8 @@ class Node:
 
     def environment(self):
         """The relay port is set by a variable because releases before 0.3 reject the flag."""
-        return {**os.environ, **_sanitizer_options(os.path.join(self.folder, "san")),
+        inherited = {name: value for name, value in os.environ.items() if name != "KUBERNETES_SERVICE_HOST"}
+        return {**inherited, **_sanitizer_options(os.path.join(self.folder, "san")),
                 "SKEIN_LISTEN_CLUSTER_UDP_PORT": str(self.relay_udp_port)}
 
     def start(self, join=(), extra=(), env=None):

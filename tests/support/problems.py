@@ -54,7 +54,8 @@ def await_only(node, *expected, timeout=60):
     until(is_exact, f"{node.name} lists only {expected}", timeout)
 
 
-def assert_no_incident(node, *excused):
+def assert_no_incident(node, *excused, in_namespaces=True):
     """No incident has ever opened, except for these pairs of code and subject."""
-    opened = [item for item in _items(node, "incidents") if (item["code"], subject_of(item)) not in excused]
+    opened = [item for item in _items(node, "incidents") if (item["code"], subject_of(item)) not in excused
+              and (in_namespaces or "namespace" not in item["subject"])]
     assert not opened, opened

@@ -156,10 +156,10 @@ def check_rest(site, idle):
 
 
 def check_silence(site):
-    """Only a node that was killed may have opened an incident."""
+    """Only a node that was killed, and the endpoint that is dead on purpose, may have opened an incident."""
     killed = {("NodeDown", fault.node) for fault in site.journal.faults if fault.kind == "kill"}
     with recorded(site, "incident"):
-        assert_no_incident(site.owner, *killed)
+        assert_no_incident(site.owner, *killed, ("EndpointUnreachable", f"default/{site.address('dead')}"))
 
 
 def expect_no_requests(site):

@@ -182,7 +182,7 @@ def test_rolling_upgrade(tmp_path, make_cluster, show, version, size):
         for clients in traffic.values():
             clients.stop()
         assert [failure for clients in traffic.values() for failure in clients.failures] == []
-        assert_no_incident(cluster[0])
+        assert_no_incident(cluster[0], in_namespaces=False)  # the site has faulty endpoints on purpose
         after = objects_of(cluster[0], version)
         assert all(objects_of(node, version) == after for node in cluster)
         assert {key: after.get(key) for key in before["backup"]} == before["backup"]

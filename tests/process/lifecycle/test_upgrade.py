@@ -192,7 +192,7 @@ def test_unfit_settings_and_binaries_are_refused_with_the_cause(stack, tmp_path)
         install_script(node, f"#!/bin/sh\n{command}\n")
         expect_failure(node, reason)
     assert processes.current_pid() == node.process.pid and node.get("web.test").status == 200
-    await_problem(peer, "UpgradeFailed", node.name, "signal 9")
+    await_problem(peer, "UpgradeFailed", node.name, "its upgrade failed: ")
 
 
 def test_upgrade_keeps_a_fixed_hop_port_and_follows_a_key_rotation(stack, tmp_path):

@@ -51,13 +51,12 @@ def test_one_address_cannot_hold_all_connections(tmp_path, kind):
 def test_only_an_overload_by_many_clients_is_a_warning(tmp_path, addresses, severity):
     with Edge(tmp_path, "--listen.maxConnections", "20") as edge:
         def overloads():
-            """Holds the connections until the node has listed a problem, or has had time for that."""
             with contextlib.ExitStack() as held:
                 for number in range(40):
                     held.enter_context(edge.connect(f"127.0.1.{1 + number % addresses}"))
-                return await_problem(edge.node, "NodeOverloaded", edge.node.name, "connections", 5)
+                return await_problem(edge.node, "NodeOverloaded", edge.node.name, "connections", 5, severity=severity)
 
-        assert until(overloads, "the node reports the overload", 60)["severity"] == severity
+        until(overloads, "the node reports the overload", 60)
 
 
 def test_client_behind_the_offenders_address_is_served(tmp_path):

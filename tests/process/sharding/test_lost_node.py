@@ -272,12 +272,12 @@ def test_owner_with_a_blocked_port_is_avoided_until_it_opens(make_lab, monkeypat
     site.owner.filter([rule])
     warning = "n1 cannot forward traffic to n2 (10.77.0.2:7950); allow TCP port 7950 between all nodes (listen.cluster)"
     until(lambda: all(port_warnings(node) == [warning] for node in site.lab.nodes), "every node names the port")
-    await_problem(site.owner, "ForwardingBlocked", "n2", "listen.cluster", nodes=["n1"])
     site.check_abort(held, owner_resets=True)
     until(lambda: not site.held, "the owner releases its side")
     for kind, host in (("get", "a.test"), ("tls", "tls.test"), ("tcp", "a.test")) * 3:
         assert served_by(site, kind, host) == site.lab.nodes[2].address
     assert served_by(site, "get", "solo.test") == site.front.address
+    await_problem(site.owner, "ForwardingBlocked", "n2", "listen.cluster", nodes=["n1"])
     site.owner.filter([])
     until(lambda: not any(port_warnings(node) for node in site.lab.nodes), "the warning ends")
     await_no_problem(site.owner, "ForwardingBlocked")

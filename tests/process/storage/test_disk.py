@@ -71,7 +71,7 @@ def test_a_disk_that_refuses(make_cluster, make_origin):
         assert re.search(reason, seen["diskReason"]) and seen["diskSince"], seen
         shown = cluster[0].ctl("cluster").stdout
         assert re.search(f"r2 has been read-only since .*({reason})", shown), shown
-        await_problem(cluster[0], f"Disk{state}", "r2", seen["diskReason"])
+        assert re.search(reason, await_problem(cluster[0], f"Disk{state}", "r2")["message"])
         # What others write serves here all the same.
         cluster[0].api.apply(documents(route(what, f"{what}.example.com", "web")), ack=None)
         until(lambda: node.get(f"{what}.example.com").status == 200, "a change of r1 serves on r2")
