@@ -76,6 +76,9 @@ X(ClusterFull, ClusterFull, WARNING, PROBLEM_IS_EVIDENT,
 X(JoinUnanswered, JoinUnanswered, NOTICE, 0,
   "An address of `cluster.join` does not resolve or respond.",
   "Correct or remove the address, unless it is for a node that does not exist yet.")
+X(HealthChecksDegraded, HealthChecksDegraded, WARNING, PROBLEM_IS_EVIDENT,
+  "Endpoints keep their health state, because most probes of their checking nodes fail together.",
+  "Check the network between the nodes and the endpoints, and whether the endpoints are down.")
 X(ShardUnderstaffed, ShardUnderstaffed, WARNING, PROBLEM_IS_EVIDENT,
   "The hosts of a Shard have had no owner, or fewer than `owners`, for ten minutes.",
   "Start or label more nodes for its `nodeSelector`, or lower `owners`.")

@@ -5,6 +5,7 @@
 
 #include "node/control/module/findings.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_share.h"
 #include "node/proxy/api/proxy_datagrams.h"
 
 static void add_port(struct findings *findings, const char *kind, const char *id, const char *what,
@@ -39,6 +40,11 @@ void routing_unapplied_problems(struct routing *routing, struct findings *findin
              proxy_quic_problem(routing->proxy, PROXY_TABLE_DEFAULT));
     add_port(findings, "Settings", "default", "listen.clusterUdpPort",
              proxy_hop_udp_problem(routing->proxy));
+    if (routing->share != NULL && routing->share->alarm) {
+        const struct problem_finding finding = {
+            .code = PROBLEM_HealthChecksDegraded, .kind = "Cluster", .subject = "healthChecks"};
+        findings_add(findings, &finding, "too few nodes can be trusted to check some endpoints");
+    }
     if (routing->certs.is_policy_stale) {
         const struct problem_finding finding = {
             .code = PROBLEM_SettingsNotApplied, .kind = "Settings", .subject = "default"};

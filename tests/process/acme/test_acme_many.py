@@ -15,6 +15,7 @@ from support.api import apply
 from support.cluster import Cluster
 from support.mounts import with_hosts
 from support.netns import private_network
+from support.problems import await_only
 from support.wait import until
 
 from support.acme_nodes import fixture_ca, fixture_node, fixture_pebble  # noqa: F401
@@ -204,6 +205,14 @@ def test_namespaces_take_turns_for_hosts_that_fail_the_check(node, ca):
         return any(len(set(teams[i:i + 3])) == len(set(teams[i + 3:i + 6])) == 3 for i in range(len(teams)))
 
     until(two_fair_rounds, "each namespace orders once in a round", 60, 0.2)
+
+
+def test_a_ca_that_fails_all_orders_is_one_problem(node, ca):
+    ca.intercept = refuse_orders(problem(500, "serverInternal", "down"))
+    apply(node, settings(ca, retryInterval="100ms"), site("one"), site("two"), site("three"))
+    await_only(node, ("IssuerFailing", "acme"))
+    ca.reset()
+    await_only(node, timeout=120)
 
 
 def test_an_outage_of_the_first_ca_leaves_quota_for_the_second(node, ca, tmp_path):

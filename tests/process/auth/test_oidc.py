@@ -173,6 +173,7 @@ def test_bad_token_responses_make_no_session(site, claims, fields, problem):
     ann = site.serve(site.route(claimHeaders=EMAIL))
     assert ann.sign_in(site.provider).status == 503 and not ann.chunks()
     site.shows(problem)
+    await_problem(site.nodes[1], "SignInFailing", f"default/{site.name}", problem, severity="Notice")
 
 
 def test_an_unknown_key_is_fetched_and_a_forged_one_refused(site):

@@ -15,6 +15,7 @@ from support.asker import asker
 from support.checked import Checked
 from support.cluster import Cluster
 from support.ports import free_port
+from support.problems import await_problem
 from support.wait import until
 
 # One after the other: they share a cluster, and later ones have more nodes.
@@ -151,6 +152,7 @@ def test_two_checkers_are_cut_off(cluster, field):
     field.away = {cluster[0].process.pid, cluster[1].process.pid}
     for node in cluster.running():
         until(lambda node=node: metric(node, "skein_health_alarm") == 1, "an alarm", 20)
+    await_problem(cluster[2], "HealthChecksDegraded")
     field.askers(12)
     assert all_are(cluster, field, "Up")
     assert downs(cluster)[before:] == []

@@ -15,6 +15,7 @@ from support.cluster import run_skeind, skeinctl
 from support.netns import private_network
 from support.pki import Pki
 from support.ports import free_port
+from support.problems import await_problem
 from support.wait import SLOW, Hopeless, until
 
 SHORT_WAIT = ["--node.joinWait", "100ms"]
@@ -251,6 +252,7 @@ def test_join_addresses_that_do_not_answer(make_cluster: Any) -> None:
     (warning,) = node.api.cluster()["warnings"]
     assert mistyped in warning and peer.gossip_address not in warning
     assert node.api.metric("skein_join_addresses_unanswered") == 1
+    await_problem(node, "JoinUnanswered", says=mistyped, severity="Notice")
     assert mistyped in node.api.call("GET", "/readyz").text
     output = node.ctl("cluster").stdout
     assert mistyped in output and "sees it: all live nodes" not in output
