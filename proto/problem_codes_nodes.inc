@@ -68,6 +68,8 @@ X(KernelFileHidden, KernelFileHidden, WARNING, 0,
 X(AccessLogLost, AccessLogLost, WARNING, 0,
   "A node loses access log lines. If it only cannot keep up, this is a notice.",
   "Repair the file, the reader or the syslog server of `log.access`.")
+X(AuditLogLost, AuditLogLost, WARNING, 0, "A node could not write its latest audit record.",
+  "Make `audit.log` in `node.dataDir` writable. The next write through that node ends the problem.")
 X(DeletionsWaiting, DeletionsWaiting, WARNING, 0,
   "Objects are in quarantine, or their deletion awaits confirmation.",
   "Review them with `skeinctl quarantine`.")

@@ -367,6 +367,9 @@ void admin_stop(struct admin *admin, void (*closed)(void *arg), void *arg);
 /* Prometheus text of the API's own counters, appended: for ops->metrics. */
 void admin_metrics(const struct admin *admin, struct buf *out);
 
+/* Whether the latest record of the audit trail was written: RC_OK, RC_IO or RC_NO_SPACE. */
+int admin_audit_result(const struct admin *admin);
+
 /* Reads this node's audit trail for ADMIN_TIER_AUDIT; done gets an array. False: there is none. */
 bool admin_read_audit(struct admin *admin, json_t *params, admin_json_done done, void *arg);
 

@@ -311,6 +311,11 @@ void admin_notify_move(struct admin *admin, const char *name, uint64_t revision)
     }
 }
 
+int admin_audit_result(const struct admin *admin)
+{
+    return admin->audit != NULL ? audit_last_result(admin->audit) : RC_OK;
+}
+
 void admin_metrics(const struct admin *admin, struct buf *out)
 {
     size_t jobs = admin->jobs.running != NULL;

@@ -35,6 +35,13 @@ static void find_own(const struct node *node, struct findings *findings)
     if (finding.code != PROBLEM_NONE) {
         findings_add(findings, &finding, "%s", reason);
     }
+    /* DiskFull names a lack of space, and it ends without another record. */
+    if (node->control.admin != NULL && admin_audit_result(node->control.admin) == RC_IO) {
+        struct store_health disk;
+        finding = about_self(node, PROBLEM_AuditLogLost);
+        finding.is_covered = !control_disk_is_writable(&node->control, &disk);
+        findings_add(findings, &finding, "it could not write the latest record of its audit log");
+    }
     if (node->upgrade.failures > 0 &&
         time_mono_ms() < node->upgrade.failed_ms + UPGRADE_FAILURE_MS) {
         finding = about_self(node, PROBLEM_UpgradeFailed);

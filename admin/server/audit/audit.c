@@ -51,6 +51,7 @@ struct audit {
     size_t size;
     bool dirty; /* written since the last fdatasync */
     atomic_uint_fast64_t lost;
+    atomic_int last_rc;
 
     void (*closed)(void *arg);
     void *closed_arg;
@@ -138,6 +139,7 @@ static void do_job(struct audit *audit, struct job *job)
     static struct log_limit limit;
     uint32_t suppressed = 0;
     job->rc = append(audit, job->line, job->len);
+    atomic_store(&audit->last_rc, job->rc);
     if (job->rc != RC_OK) {
         (void)atomic_fetch_add_explicit(&audit->lost, 1, memory_order_relaxed);
         if (log_limit_pass(&limit, 1, &suppressed)) {
@@ -284,6 +286,11 @@ void audit_read(struct audit *audit, const struct audit_query *query,
     job->was_read = done;
     job->arg = arg;
     submit(audit, job);
+}
+
+int audit_last_result(const struct audit *audit)
+{
+    return atomic_load(&audit->last_rc);
 }
 
 uint64_t audit_lost(const struct audit *audit)

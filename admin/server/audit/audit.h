@@ -51,6 +51,9 @@ struct audit_query {
 void audit_read(struct audit *audit, const struct audit_query *query,
                 void (*done)(void *arg, int rc, char *text), void *arg);
 
+/* The result of the latest append, or RC_OK before the first. */
+int audit_last_result(const struct audit *audit);
+
 /* Records that could not be written since the start. */
 uint64_t audit_lost(const struct audit *audit);
 

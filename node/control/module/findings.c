@@ -166,6 +166,17 @@ void findings_add(struct findings *findings, const struct problem_finding *findi
     va_end(arguments);
 }
 
+bool findings_has(const struct findings *findings, enum problem_code code, const char *id)
+{
+    for (const struct finding_entry *at = findings->entries; at != NULL; at = at->hh.next) {
+        if (at->finding.code == code && at->finding.severity >= SEVERITY_WARNING &&
+            strncmp(at->finding.subject, id, strcspn(id, "/") + 1) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void tell_if_changed(struct finding_entry *entry, uint64_t now_ms,
                             const struct findings_listener *listener)
 {

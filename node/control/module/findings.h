@@ -42,6 +42,9 @@ struct findings;
 void findings_add(struct findings *findings, const struct problem_finding *finding,
                   const char *format, ...) PRINTF_LIKE(3, 4);
 
+/* Whether this node has a warning or worse with this code in the namespace of an id. */
+bool findings_has(const struct findings *findings, enum problem_code code, const char *id);
+
 /* ---- for node/control/problems ---- */
 
 struct findings *findings_new(void);

@@ -34,14 +34,17 @@ static bool is_sick(void *sick, const char *backend)
 
 /* Whether another problem names the cause. */
 static bool is_explained(const struct failure_context *context, const struct failure_parts *parts,
-                         enum flow_cause cause)
+                         enum flow_cause cause, bool is_unchecked)
 {
     if (cause == FLOW_CAUSE_NO_ENDPOINT) {
         return sick_endpoints_in(context->sick, parts->backend);
     }
     if (cause == FLOW_CAUSE_SERVICE) {
         return status_any_backend(context->routing, kind_by_name(parts->kind), parts->route,
-                                  is_sick, unconst(context->sick));
+                                  is_sick, unconst(context->sick)) ||
+               (!is_unchecked &&
+                (findings_has(context->findings, PROBLEM_JwksFailing, parts->route) ||
+                 findings_has(context->findings, PROBLEM_SignInFailing, parts->route)));
     }
     return cause == FLOW_CAUSE_NODE || (cause == FLOW_CAUSE_CONNECT && parts->address[0] != '\0');
 }
@@ -82,7 +85,7 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
     split_key(failure->key, &parts);
     enum flow_cause cause =
         failure->is_unchecked ? FLOW_CAUSE_SERVICE : flow_failure_cause(&failure->failure);
-    if (is_explained(context, &parts, cause)) {
+    if (is_explained(context, &parts, cause, failure->is_unchecked)) {
         return;
     }
     struct problem_finding finding = {.code = PROBLEM_TrafficFailing,

@@ -12,7 +12,7 @@ import pytest
 
 from support.api import backend, documents, route
 from support.disk import Disk
-from support.problems import await_only, await_problem
+from support.problems import await_no_problem, await_only, await_problem
 from support.wait import until
 
 
@@ -228,3 +228,16 @@ def test_a_disk_that_leaves_nothing_to_serve(make_cluster):
     node.start()  # now it can be set aside
     until(lambda: "database was lost" in node.api.call("GET", "/readyz").text, "it reports the loss")
     assert glob.glob(os.path.join(node.data, "skein.db.damaged-*"))
+
+
+def test_an_audit_log_that_cannot_be_written_is_a_problem(make_cluster):
+    cluster = make_cluster(1)
+    node, path = cluster[0], os.path.join(cluster[0].data, "audit.log")
+    os.makedirs(node.data, mode=0o700)
+    os.mkdir(path)
+    cluster.start()
+    node.api.put("backends", "first", {})
+    await_problem(node, "AuditLogLost", node.name, severity="Warning")
+    os.rmdir(path)
+    node.api.put("backends", "second", {})
+    await_no_problem(node, "AuditLogLost")
