@@ -79,6 +79,19 @@ static bool can_write(const struct control *control)
            control_disk_is_writable(control, &disk) && !disk.lacks_rows;
 }
 
+/* A node with a broken link sees healthy members fail. */
+static bool has_link_incident(const struct incidents *incidents)
+{
+    char id[PROBLEM_ID_LEN + 1];
+    const char *name = gossip_member_at(incidents->control->core, 0)->name;
+    uint64_t problem = strtoull(problem_id(PROBLEM_NodeDown, "Node", name, id), NULL, 16);
+    const struct incident_entry *at = incidents->table.entries;
+    while (at != NULL && (at->incident.problem != problem || !incident_is_open(&at->incident))) {
+        at = at->hh.next;
+    }
+    return at != NULL;
+}
+
 void incidents_publish_role(struct incidents *incidents)
 {
     const struct control *control = incidents->control;
@@ -89,7 +102,7 @@ void incidents_publish_role(struct incidents *incidents)
     } else {
         Skein__Facts__IncidentRoleFact fact = SKEIN__FACTS__INCIDENT_ROLE_FACT__INIT;
         fact.has_fit = fact.has_writes = true;
-        fact.fit = control->is_ready;
+        fact.fit = control->is_ready && !has_link_incident(incidents);
         fact.writes = can_write(control);
         len = skein__facts__incident_role_fact__pack(&fact, value);
         if (incidents->serving_since_ms == 0) {

@@ -200,7 +200,11 @@ void incident_table_join_duplicates(struct incident_table *table)
     for (struct incident_entry *at = table->entries; at != NULL; at = at->hh.next) {
         for (struct incident_entry *older = table->entries; older != NULL; older = older->hh.next) {
             if (is_duplicate_of(&at->incident, &older->incident)) {
-                (void)incident_merge(&older->incident, &at->incident);
+                struct incident taken = at->incident;
+                if (taken.severity == older->incident.severity) {
+                    taken.message[0] = taken.nodes[0] = '\0'; /* the older text fits its code */
+                }
+                (void)incident_merge(&older->incident, &taken);
                 at->incident.is_duplicate = true;
                 at->incident.until_ms = MAX(at->incident.until_ms, at->incident.since_ms + 1);
                 incident_entry_changed(older);

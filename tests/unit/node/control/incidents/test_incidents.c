@@ -220,11 +220,13 @@ static void older_duplicate_takes_the_place_of_the_younger(void **state UNUSED)
     struct incident *earlier = &add(&table, incident_of(3, "r1", today_ms - 1))->incident;
     younger->problem = earlier->problem = older->problem;
     younger->since_ms++;
+    younger->message[0] = 'z';
     earlier->since_ms -= 1000;
     tell(younger, &chat, STAGE_WARNING, 0);
     tell(younger, &manager, STAGE_WARNING, 0);
     incident_table_join_duplicates(&table);
     assert_true(younger->is_duplicate && incident_is_open(older) && !earlier->is_duplicate);
+    assert_string_equal(older->message, earlier->message);
     assert_int_equal(delivery_state_of(&chat, older, today_ms), DELIVERY_SENT);
     assert_int_equal(delivery_due(&chat, younger, today_ms, &terms), STAGE_NONE);
     assert_int_equal(delivery_due(&manager, younger, today_ms, &terms), STAGE_CLOSED);
