@@ -180,8 +180,19 @@ void backend_report_failure(struct backend *backend UNUSED)
 {
 }
 
+void proxy_take_failures(struct proxy *proxy UNUSED,
+                         void (*visit)(void *ctx, const char *name) UNUSED, void *ctx UNUSED)
+{
+}
+
 uint64_t backend_good_ms(const struct proxy *proxy UNUSED, const struct backend *backend UNUSED,
                          const struct addr *addr UNUSED)
+{
+    return 0;
+}
+
+uint64_t backend_connect_failed_ms(const struct backend *backend UNUSED,
+                                   const struct addr *addr UNUSED)
 {
     return 0;
 }
