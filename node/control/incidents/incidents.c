@@ -298,7 +298,7 @@ static void incidents_metrics(const void *self, struct buf *out)
         unsaved += at->is_saved ? 0 : 1;
     }
     text_gauge(out, "skein_incidents_unsaved",
-               "Incidents whose latest state is only in the memory of the nodes.", unsaved);
+               "Incidents whose latest state waits for a write to the cluster.", unsaved);
 }
 
 /* ---- life cycle ---- */

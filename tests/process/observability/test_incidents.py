@@ -150,8 +150,9 @@ def test_incident_outlasts_an_upgrade_a_restart_and_a_full_disk(make_cluster, re
         first.begin()
         opened = await_incident(node, first.subject, deliveries={"chat": "Sent"})
         await_beats(receiver)
-        assert node.api.metric("skein_incidents_unsaved") > 0
+        await_problem(node, "DiskFull")
         disk.works()
+        await_no_problem(node, "DiskFull")
         await_saved(node)
         node.stop()
 
