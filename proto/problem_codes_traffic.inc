@@ -8,10 +8,10 @@ X(EndpointUnreachable, EndpointUnresolved, WARNING, 0, "Connections to an endpoi
   "Start the application, check its address and the firewall, or remove the endpoint.")
 X(EndpointHanging, EndpointUnresolved, WARNING, 0,
   "An endpoint accepts requests and does not respond.",
-  "Restart the application, or take it out with `skeinctl drain endpoint`.")
+  "Restart the application, or take it out with `skeinctl drain endpoint BACKEND/ADDRESS`.")
 X(EndpointFailing, EndpointUnresolved, WARNING, 0,
   "An endpoint fails more requests than the others, or is ejected.",
-  "Read the application's log, or take it out with `skeinctl drain endpoint`.")
+  "Read the application's log, or take it out with `skeinctl drain endpoint BACKEND/ADDRESS`.")
 X(EndpointSlow, EndpointUnresolved, WARNING, 0,
   "An endpoint is much slower than the others, so it gets fewer requests.",
   "Check the load of its machine, or lower its `weight`.")

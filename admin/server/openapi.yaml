@@ -1036,6 +1036,7 @@ schemas:
       items: {type: array, items: {$ref: "#/components/schemas/ProblemRecord"}, description: The problems.}
       counts: {type: object, additionalProperties: {type: integer},
         description: "The number of matching problems of each severity: Critical, Warning and Notice."}
+      emptyNamespace: {type: boolean, description: "The requested namespace has no object, so its name may be misspelled."}
       joining: {type: boolean, description: "The node has not caught up with its cluster, so the list may be incomplete."}
       total: {type: integer, description: "The number of matching problems, including those that are not listed."}
       truncated: {type: boolean, description: Whether a limit left something out.}

@@ -49,11 +49,15 @@ static bool verifies_pair(const struct tls_trust *trust, const struct tls_pair *
     return is_trusted;
 }
 
-bool tls_trust_verifies(const struct tls_trust *trust, const struct tls_cert *cert)
+enum tls_chain_state tls_trust_verify(const struct tls_trust *trust, const struct tls_cert *cert)
 {
-    bool is_trusted = true;
-    for (size_t i = 0; is_trusted && i < cert->pair_count; i++) {
-        is_trusted = verifies_pair(trust, &cert->pairs[i]);
+    enum tls_chain_state worst = TLS_CHAIN_TRUSTED;
+    for (size_t i = 0; i < cert->pair_count; i++) {
+        if (!verifies_pair(trust, &cert->pairs[i])) {
+            bool is_alone = cert->pairs[i].chain_count == 1 && !cert->info.self_signed;
+            enum tls_chain_state state = is_alone ? TLS_CHAIN_LEAF_ALONE : TLS_CHAIN_UNTRUSTED;
+            worst = MAX(worst, state);
+        }
     }
-    return is_trusted;
+    return worst;
 }

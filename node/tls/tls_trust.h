@@ -13,7 +13,14 @@ struct tls_trust;
 struct tls_trust *tls_trust_new(void);
 void tls_trust_free(struct tls_trust *trust); /* NULL is accepted */
 
-/* Whether each of its chains is complete and leads to one of them. Names are not compared. */
-bool tls_trust_verifies(const struct tls_trust *trust, const struct tls_cert *cert);
+enum tls_chain_state {
+    TLS_CHAIN_UNKNOWN = 0,
+    TLS_CHAIN_TRUSTED,
+    TLS_CHAIN_UNTRUSTED,  /* it has an intermediate or is self-signed, so its root may be private */
+    TLS_CHAIN_LEAF_ALONE, /* it is untrusted, and has neither */
+};
+
+/* The worst state of its chains, never TLS_CHAIN_UNKNOWN. Names are not compared. */
+enum tls_chain_state tls_trust_verify(const struct tls_trust *trust, const struct tls_cert *cert);
 
 #endif

@@ -230,6 +230,10 @@ static int report(struct cli *cli, const json_t *response, enum problem_severity
                         "this node is still joining its cluster, so it cannot tell whether all is "
                         "well; skeinctl cluster shows what it waits for");
     }
+    if (cli->args.namespace_ != NULL && json_is_true(json_object_get(response, "emptyNamespace"))) {
+        return cli_fail(cli, CLI_REFUSED, "the namespace \"%s\" has no objects; check its name",
+                        cli->args.namespace_);
+    }
     if (has_option(cli, OPTION_NAGIOS)) {
         print_nagios(cli, response);
         if (integer_at(response, "counts.Critical") > 0) {

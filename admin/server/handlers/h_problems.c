@@ -83,6 +83,15 @@ static void add_if_wanted(struct problem_request *request, json_t *item)
     }
 }
 
+static bool is_empty_namespace(const struct view *view, const char *namespace_)
+{
+    bool is_empty = namespace_[0] != '\0' && view->ops->count != NULL;
+    for (const struct kind *kind = kinds; is_empty && kind->name != NULL; kind++) {
+        is_empty = !kind->namespaced || view->ops->count(view->ctx, kind, namespace_) == 0;
+    }
+    return is_empty;
+}
+
 static enum part produce(struct call *call, struct buf *out)
 {
     struct problem_request *request = call->state;
@@ -110,6 +119,9 @@ static enum part produce(struct call *call, struct buf *out)
     const struct view *view = &call->admin->view;
     if (view->ops->is_joining != NULL && view->ops->is_joining(view->ctx)) {
         (void)json_object_set_new(json, "joining", json_true());
+    }
+    if (total == 0 && is_empty_namespace(view, request->filter.namespace_)) {
+        (void)json_object_set_new(json, "emptyNamespace", json_true());
     }
     char *text = call_json_text(call, json, &len);
     (void)buf_put(out, text, len);

@@ -88,7 +88,10 @@ static void add_missing(struct notices *notices, const struct summary *summary)
     for (const char *at = summary_text(summary, SUMMARY_MISSING);
          since_ms <= notices->filter->latest_ms &&
          next_line(&at, user, strcspn(user, "/") + 1, id);) {
-        if (json_object_get(notices->missing, id) != NULL) {
+        char key[KEY_MAX + sizeof("Backend")];
+        (void)snprintf(key, sizeof(key), "Backend %s", id);
+        if (json_object_get(notices->missing, id) != NULL ||
+            json_object_get(notices->subjects, key) != NULL) {
             continue;
         }
         (void)json_object_set_new(notices->missing, id, json_true());
@@ -195,7 +198,8 @@ static bool visit_node(void *arg, const struct object *object)
             continue;
         }
         if (strcmp(member->state, "alive") != 0) {
-            message = json_sprintf("its state is \"%s\"", member->state);
+            message = json_sprintf("it is %s%s", member->drained ? "drained and " : "",
+                                   strcmp(member->state, "left") == 0 ? "stopped" : member->state);
         } else if (member->reason[0] != '\0') {
             message = problem_string(member->reason);
         }

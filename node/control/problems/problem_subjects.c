@@ -4,6 +4,7 @@
 #include "node/control/problems/problems_int.h"
 
 #include "admin/server/show.h"
+#include "node/base/timesrc.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/module/control.h"
@@ -27,14 +28,27 @@ void problem_indexes_clear(struct problem_indexes *indexes)
     *indexes = (struct problem_indexes){0};
 }
 
-static void index_record(void *subjects, const struct problem_record *record)
+/* In place of a kind, before a namespace. */
+#define INVALID_IN "invalid certificates in"
+
+static void index_under(json_t *subjects, const char *key, const struct problem_record *record)
 {
-    char key[KEY_MAX];
-    (void)snprintf(key, sizeof(key), "%s %s", record->kind, record->subject);
     if (json_object_get(subjects, key) == NULL) {
         (void)json_object_set_new(subjects, key, json_array());
     }
     (void)json_array_append_new(json_object_get(subjects, key), json_string(record->id));
+}
+
+static void index_record(void *subjects, const struct problem_record *record)
+{
+    char key[KEY_MAX];
+    (void)snprintf(key, sizeof(key), "%s %s", record->kind, record->subject);
+    index_under(subjects, key, record);
+    if (record->code == PROBLEM_CertificateInvalid) {
+        (void)snprintf(key, sizeof(key), INVALID_IN " %.*s", (int)strcspn(record->subject, "/"),
+                       record->subject);
+        index_under(subjects, key, record);
+    }
 }
 
 /* Returns the subject's problem with this number, or NULL. Covered problems count. */
@@ -115,6 +129,19 @@ static bool has_own_problem(const struct problems *problems, const struct kind *
     return false;
 }
 
+static bool has_invalid_certificate(const struct problems *problems, const struct kind *kind,
+                                    const char *id)
+{
+    char namespace_[OBJECT_ID_MAX + 1];
+    (void)snprintf(namespace_, sizeof(namespace_), "%.*s", (int)strcspn(id, "/"), id);
+    if (kind->descriptor != &skein__route__descriptor ||
+        record_of(problems, INVALID_IN, namespace_, 0) == NULL) {
+        return false;
+    }
+    const char *certificate = status_invalid_certificate(problems->control->routing, id);
+    return certificate != NULL && record_of(problems, "Certificate", certificate, 0) != NULL;
+}
+
 bool problems_explain_object(void *ctx, const struct kind *kind, const char *id)
 {
     const struct control *control = ctx;
@@ -128,10 +155,19 @@ bool problems_explain_object(void *ctx, const struct kind *kind, const char *id)
         return backend_has_problem(control->problems, id);
     }
     return has_own_problem(control->problems, kind, id) ||
+           has_invalid_certificate(control->problems, kind, id) ||
            status_any_backend(control->routing, kind, id, backend_has_problem, control->problems);
 }
 
 /* ---- statuses ---- */
+
+/* The response to a write shows the status, and that write may have been the repair. */
+static bool may_be_repaired(const struct object *object, const struct problem_record *record)
+{
+    enum { REPAIR_MS = 2000 };
+    uint64_t modified_ms = hlc_wall_ms(object->modified_hlc);
+    return modified_ms > record->since_wall_ms && time_wall_ms() < modified_ms + REPAIR_MS;
+}
 
 /* Backends share the problem of an address, but each has its own verdict. */
 static void add_to_backend(const struct problems *problems, const struct object *backend)
@@ -140,7 +176,8 @@ static void add_to_backend(const struct problems *problems, const struct object 
     const struct verdicts *verdicts = tier_verdicts(problems->control->tier);
     char id[OBJECT_ID_MAX + 1] = "";
     size_t count = 0;
-    while (next_endpoint_record(problems, backend->id, id) != NULL) {
+    const struct problem_record *record;
+    while ((record = next_endpoint_record(problems, backend->id, id)) != NULL) {
         struct proxy_verdict verdict = verdicts_of_traffic(verdicts, id);
         if (verdict.reason == VERDICT_SERVING && verdict.symptom == SYMPTOM_NONE) {
             continue;
@@ -149,7 +186,7 @@ static void add_to_backend(const struct problems *problems, const struct object 
             (verdict.reason == VERDICT_CONNECT_FAILED || verdict.symptom == SYMPTOM_HANGS)) {
             status->ready--;
         }
-        if (count++ < ENDPOINTS_NAMED_MAX) {
+        if (!may_be_repaired(backend, record) && count++ < ENDPOINTS_NAMED_MAX) {
             status_warn(backend, mem_printf("endpoint %s: %s", strrchr(id, '/') + 1,
                                             verdict_cause(verdict)));
         }
@@ -202,7 +239,8 @@ void problems_status(const void *self, const struct object *object)
     const struct problem_record *record;
     for (size_t i = 0; (record = record_of(problems, object->kind->name, object->id, i)) != NULL;
          i++) {
-        if ((problem_definition(record->code)->traits & PROBLEM_JOINS_STATUS) != 0) {
+        if ((problem_definition(record->code)->traits & PROBLEM_JOINS_STATUS) != 0 &&
+            !may_be_repaired(object, record)) {
             add_message(object, record->message);
         }
     }
@@ -253,6 +291,19 @@ static bool explain_backend(void *arg, const char *backend)
     return false;
 }
 
+/* explain.c knows the faults that a certificate shows by itself. */
+static void explain_refusal(const struct problem_record *record, json_t *explanation)
+{
+    if (record->code == PROBLEM_HandshakesRefused &&
+        json_object_get(explanation, "status") == NULL) {
+        (void)json_object_set_new(
+            explanation, "result",
+            json_sprintf("%sclients refuse the TLS handshake; without verification, %s",
+                         record->severity == SEVERITY_NOTICE ? "some " : "",
+                         text_at(explanation, "result")));
+    }
+}
+
 void problems_explain(const void *self, json_t *explanation)
 {
     const struct problems *problems = self;
@@ -264,6 +315,10 @@ void problems_explain(const void *self, json_t *explanation)
     struct explained_route route = {problems, id, json_array()};
     explain_subject(problems, id, "Certificate", text_at(explanation, "certificate"),
                     route.records);
+    for (size_t i = 0; i < json_array_size(route.records); i++) {
+        explain_refusal(problems_find(problems, text_at(json_array_get(route.records, i), "id")),
+                        explanation);
+    }
     explain_subject(problems, id, kind, id, route.records);
     (void)status_any_backend(problems->control->routing, kind_by_name(kind), id, explain_backend,
                              &route);

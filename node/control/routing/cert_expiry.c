@@ -85,8 +85,10 @@ static void add_finding(const struct cert *cert, int64_t now_s, struct findings 
         finding.code = PROBLEM_CertificateExpiring;
     }
     char when[TIME_TEXT_MAX];
-    findings_add(findings, &finding, "it %s %s", event,
-                 time_format_wall((uint64_t)MAX(when_s, (int64_t)0) * 1000, when));
+    findings_add(findings, &finding, "it %s %s, and is for %s%s", event,
+                 time_format_wall((uint64_t)MAX(when_s, (int64_t)0) * 1000, when),
+                 info->name_count > 0 ? info->names[0] : "no host",
+                 info->name_count > 1 ? " and others" : "");
 }
 
 void certs_find_problems(const struct routing *routing, int64_t now_s, struct findings *findings)

@@ -69,6 +69,9 @@ void status_backend_problems(const struct routing *routing, const struct object 
 bool status_any_backend(const struct routing *routing, const struct kind *kind, const char *id,
                         bool (*visit)(void *arg, const char *backend), void *arg);
 
+/* The id of the Certificate that a Route's host shows although it is not valid now, or NULL. */
+const char *status_invalid_certificate(const struct routing *routing, const char *route);
+
 /* Writes "NAMESPACE/ADDRESS", the subject of the problems of an Endpoint, and returns `out`. */
 const char *status_endpoint_subject(const char *id, char out[OBJECT_ID_MAX + 1]);
 

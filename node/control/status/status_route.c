@@ -1,5 +1,5 @@
 /*
- * The parts of a Route's status that concern its aliases and its sign-in.
+ * The parts of a Route's status that concern its certificate, its aliases and its sign-in.
  */
 #include "node/control/status/status_int.h"
 
@@ -10,12 +10,24 @@
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_rules.h"
+#include "node/control/routing/routing_tls.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy_explain.h"
 #include "proto/validate/route_oidc.h"
 #include "proto/validate/validate.h"
 
 #include <string.h>
+
+const char *status_invalid_certificate(const struct routing *routing, const char *route)
+{
+    const struct route *entry = route_entry(routing, route, NULL);
+    if (entry == NULL || !entry->terminates_tls || host_tls_decider(entry->host) == NULL) {
+        return NULL;
+    }
+    struct shown_certificate shown =
+        host_shown_certificate(routing, entry->host, entry->host->name);
+    return shown.fault == CERTIFICATE_OUT_OF_DATE && shown.is_of_namespace ? shown.cert->id : NULL;
+}
 
 /* ---- aliases ---- */
 

@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SENT_PERCENT_MIN = 25 };
+enum { SENT_PERCENT_MIN = 25, OUTAGE_PERCENT_MIN = 95 };
 
 struct failure_parts {
     char key[FLOW_KEY_MAX];
@@ -46,6 +46,11 @@ static bool is_explained(const struct failure_context *context, const struct fai
                 (findings_has(context->findings, PROBLEM_JwksFailing, parts->route) ||
                  findings_has(context->findings, PROBLEM_SignInFailing, parts->route)));
     }
+    if (cause == FLOW_CAUSE_ENDPOINT || cause == FLOW_CAUSE_TIMEOUT) {
+        const struct pool *pool = pool_named(context->routing, parts->backend);
+        return pool != NULL && pool->endpoint_count > 1 &&
+               sick_endpoint_at(context->sick, parts->backend, parts->address);
+    }
     return cause == FLOW_CAUSE_NODE || (cause == FLOW_CAUSE_CONNECT && parts->address[0] != '\0');
 }
 
@@ -62,18 +67,13 @@ static void choose_subject(const struct failure_context *context, const struct f
          cause != FLOW_CAUSE_NO_ENDPOINT && cause != FLOW_CAUSE_QUEUE)) {
         return;
     }
-    const char *endpoint = sick_endpoint_at(context->sick, pool->name, parts->address);
-    if (endpoint == NULL && parts->address[0] != '\0' && pool->endpoint_count == 1 &&
-        pool->nodes != NULL) {
-        endpoint = status_endpoint_subject(pool->nodes->id, storage);
-    }
     finding->kind = "Backend";
     finding->subject = pool->name;
-    if (endpoint != NULL) {
+    if (parts->address[0] != '\0' && pool->endpoint_count == 1 && pool->nodes != NULL) {
         finding->code =
             cause == FLOW_CAUSE_TIMEOUT ? PROBLEM_EndpointHanging : PROBLEM_EndpointFailing;
         finding->kind = "Endpoint";
-        finding->subject = endpoint;
+        finding->subject = status_endpoint_subject(pool->nodes->id, storage);
         finding->backend = strchr(pool->name, '/') + 1;
     }
 }
@@ -93,7 +93,7 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
                                       .subject = parts.route,
                                       .severity = SEVERITY_NOTICE};
     if (cause != FLOW_CAUSE_REQUEST && failure->percent >= SENT_PERCENT_MIN) {
-        bool is_outage = failure->percent >= 100 && !failure->is_unchecked;
+        bool is_outage = failure->percent >= OUTAGE_PERCENT_MIN && !failure->is_unchecked;
         finding.severity = is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING;
         finding.clients = &failure->clients;
     }
@@ -106,6 +106,6 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
     choose_subject(context, &parts, cause, subject, &finding);
     flow_failure_text(&failure->failure, parts.address, text, sizeof(text));
     findings_add(context->findings, &finding, "%s traffic of %s %s is failing: %s",
-                 failure->percent >= 100 ? "all" : "some", parts.kind, strchr(parts.route, '/') + 1,
-                 text);
+                 failure->percent >= OUTAGE_PERCENT_MIN ? "all" : "some", parts.kind,
+                 strchr(parts.route, '/') + 1, text);
 }

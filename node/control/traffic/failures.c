@@ -36,6 +36,7 @@ struct failing_route {
     bool failed_all;        /* in the last window that had requests */
     struct route_failure latest; /* its key is NULL before the first report */
     struct recent_clients clients;
+    double smooth_requests, smooth_errors; /* a window may have only one request */
     /* The rest describes the current window. */
     uint64_t requests;
     uint64_t errors;
@@ -121,8 +122,10 @@ static bool evaluate(struct failing_route *route, uint64_t tick, struct reports 
 {
     if (route->requests != 0) {
         route->failed_all = route->errors >= route->requests;
-        route->latest.percent =
-            (unsigned)(MIN(route->errors, route->requests) * 100 / route->requests);
+        route->smooth_requests = route->smooth_requests * 7 / 8 + (double)route->requests;
+        route->smooth_errors =
+            route->smooth_errors * 7 / 8 + (double)MIN(route->errors, route->requests);
+        route->latest.percent = (unsigned)(100 * route->smooth_errors / route->smooth_requests);
     }
     route->latest.clients = recent_clients_within(&route->clients, tick, CLIENT_TICKS);
     if (!is_failing(route)) {

@@ -20,15 +20,13 @@ enum {
     VERIFICATIONS_PER_TICK = 4,
 };
 
-enum chain_state { CHAIN_UNKNOWN = 0, CHAIN_TRUSTED, CHAIN_UNTRUSTED };
-
 struct refused_host {
     struct proxy_handshakes latest; /* id 0: the slot is free */
     uint64_t certificate;           /* tls_cert_id of the one that was refused; 0: not known yet */
     uint64_t refused_ms;
     uint64_t score;
-    enum chain_state chain;
-    bool had_success; /* in this tick */
+    enum tls_chain_state chain;
+    uint64_t accepted_ms; /* 0: not since the first refusal */
     struct recent_clients clients;
 };
 
@@ -89,7 +87,9 @@ void refused_handshakes_add(struct refused_handshakes *refused,
     score += host->score;
     score -= MIN(score, (uint64_t)handshakes->accepted * SUCCESS_SCORE);
     host->score = MIN(score, (uint64_t)SCORE_MAX);
-    host->had_success |= handshakes->accepted != 0;
+    if (handshakes->accepted != 0) {
+        host->accepted_ms = time_mono_ms();
+    }
 }
 
 static void report(const struct refused_host *slot, const struct route *route,
@@ -101,6 +101,9 @@ static void report(const struct refused_host *slot, const struct route *route,
                                       .kind = "Route",
                                       .subject = route->id,
                                       .clients = &clients};
+    if (slot->accepted_ms != 0 && time_mono_ms() < slot->accepted_ms + SILENT_MS) {
+        finding.severity = SEVERITY_NOTICE;
+    }
     if (shown->fault != CERTIFICATE_FITS) {
         char *text = shown_certificate_fault(shown, name);
         findings_add(findings, &finding, "clients refuse the TLS handshake: %s", text);
@@ -111,14 +114,15 @@ static void report(const struct refused_host *slot, const struct route *route,
         finding.kind = "Certificate";
         finding.subject = shown->cert->id;
     }
-    if (slot->chain == CHAIN_UNTRUSTED) {
+    if (slot->chain != TLS_CHAIN_LEAF_ALONE) {
+        finding.severity = SEVERITY_NOTICE;
+    }
+    if (slot->chain != TLS_CHAIN_TRUSTED) {
         findings_add(findings, &finding,
                      "clients of %s refuse the certificate: its chain lacks an intermediate, or "
                      "they do not trust its root; the issuer is %s",
                      name, tls_cert_info(shown->cert->tls)->issuer);
     } else if (slot->score == SCORE_MAX) {
-        finding.severity = SEVERITY_NOTICE;
-        finding.clients = NULL;
         findings_add(
             findings, &finding,
             "clients of %s abort TLS handshakes, although this node trusts the certificate", name);
@@ -134,7 +138,7 @@ static bool examine(struct refused_handshakes *refused, struct refused_host *slo
     const struct host *host =
         routing_find_host(routing, table_with_id(routing, slot->latest.table), BUILTIN_HTTPS, name);
     const struct route *route = host != NULL ? host_tls_decider(host) : NULL;
-    if (route == NULL || slot->score == 0 || time_mono_ms() >= slot->refused_ms + SILENT_MS) {
+    if (route == NULL || time_mono_ms() >= slot->refused_ms + SILENT_MS) {
         return false;
     }
     const struct shown_certificate shown = host_shown_certificate(routing, host, name);
@@ -144,22 +148,17 @@ static bool examine(struct refused_handshakes *refused, struct refused_host *slo
         return false; /* it was replaced, or has a problem of its own */
     }
     slot->certificate = id;
-    if (slot->had_success) {
-        slot->clients = (struct recent_clients){0};
-        slot->had_success = false;
-    }
     if (slot->score < FAULTY_SCORE_MIN) {
         return true;
     }
-    if (shown.fault == CERTIFICATE_FITS && slot->chain == CHAIN_UNKNOWN &&
+    if (shown.fault == CERTIFICATE_FITS && slot->chain == TLS_CHAIN_UNKNOWN &&
         (*verifications)++ < VERIFICATIONS_PER_TICK) {
         if (refused->trust == NULL) {
             refused->trust = tls_trust_new();
         }
-        bool is_trusted = tls_trust_verifies(refused->trust, shown.cert->tls);
-        slot->chain = is_trusted ? CHAIN_TRUSTED : CHAIN_UNTRUSTED;
+        slot->chain = tls_trust_verify(refused->trust, shown.cert->tls);
     }
-    if (shown.fault != CERTIFICATE_FITS || slot->chain != CHAIN_UNKNOWN) {
+    if (shown.fault != CERTIFICATE_FITS || slot->chain != TLS_CHAIN_UNKNOWN) {
         report(slot, route, &shown, findings);
     }
     return true;

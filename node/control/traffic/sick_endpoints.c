@@ -32,7 +32,7 @@ struct sick_endpoints {
     struct routing *routing;
     struct verdicts *verdicts;
     struct reconnects *reconnects;
-    json_t *found;    /* Backend -> IP address and port -> subject */
+    json_t *found;    /* Backend -> a set of IP addresses with ports */
     uint32_t hold_ms; /* the time in which each Backend has a turn; 0: each has one in every tick */
     uint32_t own_faults; /* enum fitness_fault */
 };
@@ -42,7 +42,11 @@ struct symptom {
     enum problem_code code;
     struct addr addr; /* unset: the name has no address */
     const char *cause;
+    unsigned status;  /* of its latest failure, or 0 */
+    unsigned slow_ms; /* what its responses exceed, or 0 */
     bool is_notice;
+    bool needs_clients;
+    struct client_sample clients;
 };
 
 struct backend_symptoms {
@@ -79,10 +83,9 @@ bool sick_endpoints_in(const struct sick_endpoints *sick, const char *backend)
     return json_object_get(sick->found, backend) != NULL;
 }
 
-const char *sick_endpoint_at(const struct sick_endpoints *sick, const char *backend,
-                             const char *address)
+bool sick_endpoint_at(const struct sick_endpoints *sick, const char *backend, const char *address)
 {
-    return json_string_value(json_object_get(json_object_get(sick->found, backend), address));
+    return json_object_get(json_object_get(sick->found, backend), address) != NULL;
 }
 
 /* ---- one endpoint ---- */
@@ -113,6 +116,36 @@ static void diagnose_connects(const struct sick_endpoints *sick, enum connect_fa
     }
 }
 
+/* A client can provoke bad responses, and with sticky cookies or a hash also choose the endpoint.
+ * The balancer ignores the failures of sticky clients, but not their load. */
+static void diagnose_responses(const struct sick_endpoints *sick, struct proxy_verdict verdict,
+                               const struct backend_symptoms *all, struct symptom *symptom)
+{
+    static const enum problem_code codes[SYMPTOMS] = {
+        [SYMPTOM_NONE] = PROBLEM_EndpointFailing,
+        [SYMPTOM_SLOW] = PROBLEM_EndpointSlow,
+        [SYMPTOM_HANGS] = PROBLEM_EndpointHanging,
+        [SYMPTOM_FAILS] = PROBLEM_EndpointFailing,
+    };
+    const struct pool *pool = symptom->node->pool;
+    if (verdict.reason == VERDICT_AVOIDED) {
+        verdicts_note_avoided(sick->verdicts, pool, &symptom->addr);
+    }
+    const struct outlier outlier = verdicts_outlier(sick->verdicts, pool, &symptom->addr);
+    bool is_measured = outlier.symptom != SYMPTOM_NONE;
+    enum verdict_symptom kind = is_measured ? outlier.symptom : verdict.symptom;
+    symptom->code = codes[kind];
+    symptom->cause = verdict_cause((struct proxy_verdict){verdict.reason, kind});
+    symptom->status = kind == SYMPTOM_SLOW || kind == SYMPTOM_HANGS ? 0 : outlier.status;
+    symptom->slow_ms = outlier.slow_ms;
+    /* It may be merely busy, or wait for long polls. */
+    symptom->is_notice = !is_measured && (kind == SYMPTOM_SLOW || kind == SYMPTOM_HANGS);
+    symptom->needs_clients = !outlier.is_proven || all->is_hashed ||
+                             (all->is_sticky && is_measured && kind != SYMPTOM_FAILS) ||
+                             verdict.reason > VERDICT_AVOIDED;
+    symptom->clients = outlier.clients;
+}
+
 static void diagnose(const struct sick_endpoints *sick, struct proxy_verdict verdict,
                      const struct backend_symptoms *all, struct symptom *symptom)
 {
@@ -133,21 +166,7 @@ static void diagnose(const struct sick_endpoints *sick, struct proxy_verdict ver
     if (fault != CONNECT_FAULT_NONE) {
         diagnose_connects(sick, fault, symptom);
     } else if (is_ejected || verdict.symptom != SYMPTOM_NONE) {
-        static const enum problem_code codes[SYMPTOMS] = {
-            [SYMPTOM_NONE] = PROBLEM_EndpointFailing,
-            [SYMPTOM_SLOW] = PROBLEM_EndpointSlow,
-            [SYMPTOM_HANGS] = PROBLEM_EndpointHanging,
-            [SYMPTOM_FAILS] = PROBLEM_EndpointFailing,
-        };
-        symptom->code = codes[verdict.symptom];
-        symptom->cause = verdict_cause(verdict);
-        /* One client can get endpoints ejected, or burden one that it is bound to. The failures of
-         * sticky clients are no symptom. failure_problems.c counts the clients that suffer. */
-        symptom->is_notice = is_ejected || all->is_hashed;
-        if (verdict.symptom == SYMPTOM_SLOW) {
-            symptom->is_notice |=
-                all->is_sticky || !verdicts_is_slow(sick->verdicts, node->pool, &symptom->addr);
-        }
+        diagnose_responses(sick, verdict, all, symptom);
     }
 }
 
@@ -157,7 +176,8 @@ static void add_symptom(struct backend_symptoms *all, const struct symptom *symp
         all->first[all->count] = *symptom;
     }
     all->count++;
-    all->severe_count += !symptom->is_notice;
+    all->severe_count += !symptom->is_notice &&
+                         (!symptom->needs_clients || symptom->clients.count >= CLIENTS_NEEDED);
 }
 
 static bool is_in_use(const struct endpoint_node *node)
@@ -219,9 +239,16 @@ static const char *describe(const struct sick_endpoints *sick, const struct symp
     char address[ADDR_TEXT_MAX];
     if (symptom->cause != NULL) {
         bool is_name = node->host != NULL;
-        (void)snprintf(out, FINDING_MESSAGE_MAX, "%s%s%s",
+        char detail[64] = "";
+        if (symptom->slow_ms != 0) {
+            (void)snprintf(detail, sizeof(detail), ": responses take more than %u ms",
+                           symptom->slow_ms);
+        } else if (symptom->status != 0) {
+            (void)snprintf(detail, sizeof(detail), ", lately with status %u", symptom->status);
+        }
+        (void)snprintf(out, FINDING_MESSAGE_MAX, "%s%s%s%s",
                        is_name ? addr_format(&symptom->addr, address) : "", is_name ? ": " : "",
-                       symptom->cause);
+                       symptom->cause, detail);
         return out;
     }
     struct routing_endpoint_view view = {0};
@@ -260,14 +287,12 @@ static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
             .backend = name,
             .severity = symptom->is_notice ? SEVERITY_NOTICE : severity,
             .hold_ms = sick->hold_ms,
+            .clients = symptom->needs_clients ? &symptom->clients : NULL,
             .is_covered = is_summed || is_fault_of_node(sick, symptom),
         };
-        findings_add(findings, &finding, "%s%s", describe(sick, symptom, text),
-                     all->has_server ? "" : "; its Backend has no working endpoint");
-        if (!is_summed) {
-            (void)json_object_set_new(addresses, addr_format(&symptom->addr, address),
-                                      json_string(subject));
-        }
+        findings_add(findings, &finding, "%s; Backend %s has %s", describe(sick, symptom, text),
+                     name, all->has_server ? "other endpoints that work" : "no working endpoint");
+        (void)json_object_set_new(addresses, addr_format(&symptom->addr, address), json_true());
     }
     if (is_summed) {
         const struct problem_finding finding = {

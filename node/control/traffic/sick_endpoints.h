@@ -21,8 +21,7 @@ void sick_endpoints_find(struct sick_endpoints *sick, struct findings *findings)
 
 /* Whether the last call found a sick endpoint in this Backend. */
 bool sick_endpoints_in(const struct sick_endpoints *sick, const char *backend);
-/* The subject of the problem that it found for an IP address and port of the Backend, or NULL. */
-const char *sick_endpoint_at(const struct sick_endpoints *sick, const char *backend,
-                             const char *address);
+/* The same for one IP address and port of the Backend. */
+bool sick_endpoint_at(const struct sick_endpoints *sick, const char *backend, const char *address);
 
 #endif

@@ -10,7 +10,6 @@
 #include "node/base/mem.h"
 #include "node/control/cluster/membership.h"
 #include "node/control/routing/routing_int.h"
-#include "node/control/traffic/latencies.h"
 #include "node/control/traffic/series.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
@@ -43,7 +42,7 @@ struct verdicts {
     json_t *backends; /* a set of those that the next tick examines */
     json_t *counts;   /* namespace -> how many of its endpoints are tracked */
     struct tracked_endpoint *tracked;
-    struct timed_backend *latencies;
+    struct compared_backend *outliers;
 };
 
 /* A verdict and where it comes from. */
@@ -70,7 +69,7 @@ void verdicts_free(struct verdicts *verdicts)
         mem_free(tracked);
         tracked = next;
     }
-    latencies_free(&verdicts->latencies);
+    outliers_free(&verdicts->outliers);
     json_decref(verdicts->backends);
     json_decref(verdicts->counts);
     mem_free(verdicts);
@@ -90,10 +89,10 @@ static bool is_worse(struct proxy_verdict verdict, struct proxy_verdict other)
                                           : verdict.symptom > other.symptom;
 }
 
-bool verdicts_is_slow(const struct verdicts *verdicts, const struct pool *pool,
-                      const struct addr *addr)
+struct outlier verdicts_outlier(const struct verdicts *verdicts, const struct pool *pool,
+                                const struct addr *addr)
 {
-    return latencies_is_slow(verdicts->latencies, pool->name, addr);
+    return outliers_find(verdicts->outliers, pool->name, addr);
 }
 
 bool verdicts_local(const struct verdicts *verdicts, const struct pool *pool,
@@ -102,9 +101,9 @@ bool verdicts_local(const struct verdicts *verdicts, const struct pool *pool,
     if (!backend_verdict(pool->backend, addr, ret_verdict)) {
         return false;
     }
-    if (ret_verdict->reason <= VERDICT_AVOIDED && ret_verdict->symptom == SYMPTOM_NONE &&
-        verdicts_is_slow(verdicts, pool, addr)) {
-        ret_verdict->symptom = SYMPTOM_SLOW;
+    if (ret_verdict->reason <= VERDICT_AVOIDED && ret_verdict->symptom <= SYMPTOM_SLOW) {
+        enum verdict_symptom symptom = verdicts_outlier(verdicts, pool, addr).symptom;
+        ret_verdict->symptom = MAX(ret_verdict->symptom, symptom);
     }
     return true;
 }
@@ -300,6 +299,12 @@ bool verdicts_is_reported(const struct verdicts *verdicts, const char *id)
     return tracked != NULL && tracked->is_reported;
 }
 
+void verdicts_note_avoided(struct verdicts *verdicts, const struct pool *pool,
+                           const struct addr *addr)
+{
+    outliers_note_avoided(&verdicts->outliers, pool->name, addr);
+}
+
 void verdicts_note_backend(struct verdicts *verdicts, const char *backend)
 {
     (void)json_object_set_new_nocheck(verdicts->backends, backend, json_true());
@@ -308,7 +313,7 @@ void verdicts_note_backend(struct verdicts *verdicts, const char *backend)
 void verdicts_note_flow(struct verdicts *verdicts, const struct proxy_flow *flow)
 {
     const char *rest = flow->key != NULL ? flow->key + flow_key_prefix(flow->key, 2) : "";
-    latencies_add(&verdicts->latencies, flow);
+    outliers_add(&verdicts->outliers, flow);
     if (rest[0] != '\0') {
         (void)json_object_setn_new_nocheck(verdicts->backends, rest + 1,
                                            flow_key_prefix(rest + 1, 1), json_true());
@@ -317,7 +322,7 @@ void verdicts_note_flow(struct verdicts *verdicts, const struct proxy_flow *flow
 
 void verdicts_tick(struct verdicts *verdicts)
 {
-    latencies_tick(&verdicts->latencies, examine_backend, verdicts);
+    outliers_tick(&verdicts->outliers, examine_backend, verdicts);
     for (void *at = json_object_iter(verdicts->backends); at != NULL;
          at = json_object_iter_next(verdicts->backends, at)) {
         const struct pool *pool = pool_named(verdicts->routing, json_object_iter_key(at));
@@ -435,6 +440,12 @@ static void explain_endpoint(const struct verdicts *verdicts, const char *backen
     (void)json_object_set_new(endpoint, "verdict", message_to_json(&message->base));
     if (is_worth_a_report(finding.verdict) && json_object_get(endpoint, "message") == NULL) {
         (void)json_object_set_new(endpoint, "message", json_string(message->message));
+    }
+    if (steps != NULL &&
+        (finding.verdict.reason == VERDICT_CONNECT_FAILED ||
+         finding.verdict.symptom == SYMPTOM_HANGS) &&
+        text_at_is(endpoint, "state", "Ready")) {
+        (void)json_object_set_new(endpoint, "state", json_string("Failing"));
     }
     mem_free(message->message);
     mem_free(message->node);

@@ -7,13 +7,13 @@
 #ifndef SKEIN_NODE_CONTROL_TRAFFIC_VERDICTS_H
 #define SKEIN_NODE_CONTROL_TRAFFIC_VERDICTS_H
 
+#include "node/control/traffic/outliers.h"
 #include "node/control/traffic/reports.h"
 #include "node/proxy/api/proxy_verdicts.h"
 
 struct endpoint_node;
 struct object;
 struct pool;
-struct proxy_flow;
 struct routing;
 struct verdicts;
 
@@ -32,9 +32,11 @@ void verdicts_tick(struct verdicts *verdicts);
 /* This node's present verdict on an address of a pool that has a backend. False: there is none. */
 bool verdicts_local(const struct verdicts *verdicts, const struct pool *pool,
                     const struct addr *addr, struct proxy_verdict *ret_verdict);
-/* Whether its response times show that it is slow. It may otherwise be avoided as merely busy. */
-bool verdicts_is_slow(const struct verdicts *verdicts, const struct pool *pool,
-                      const struct addr *addr);
+struct outlier verdicts_outlier(const struct verdicts *verdicts, const struct pool *pool,
+                                const struct addr *addr);
+/* As outliers_note_avoided. */
+void verdicts_note_avoided(struct verdicts *verdicts, const struct pool *pool,
+                           const struct addr *addr);
 /* Whether this node reports a lasting verdict on the endpoint. */
 bool verdicts_is_reported(const struct verdicts *verdicts, const char *id);
 

@@ -15,6 +15,8 @@ struct proxy;
 
 enum { FLOW_CLASSES = 6, FLOW_BUCKETS = 15, FLOW_KEY_MAX = 1200, PROXY_TAILS_MAX = 16 };
 
+enum { FLOW_SLOW_MS = 250, FLOW_SLOW_BUCKET = 9 }; /* the first bucket above that time */
+
 /* Nodes exchange counts in this order, so new fields go at the end. */
 enum flow_field {
     FLOW_REQUESTS = 0, /* finished requests and TCP connections */
@@ -63,8 +65,9 @@ struct proxy_flow {
     uint64_t failure_wall_ms;     /* of the latest failed HTTP request; 0: none */
     uint64_t requests_at_failure; /* FLOW_REQUESTS, including that request */
     struct client_sample clients; /* of the failed requests */
-    uint32_t refused;             /* local 4xx responses, other than those of spec.respond */
-    struct flow_failure refusal;  /* the latest of those */
+    struct client_sample slow_clients;
+    uint32_t refused;            /* local 4xx responses, other than those of spec.respond */
+    struct flow_failure refusal; /* the latest of those */
 };
 
 enum { PROXY_WATCHED_HOSTS_MAX = 64 };
@@ -76,7 +79,7 @@ struct proxy_handshakes {
     uint32_t alerts;              /* the client sent an alert */
     uint32_t broken;              /* the client broke off otherwise */
     uint32_t accepted;            /* counted only for a watched host, or after a refusal */
-    struct client_sample clients; /* that refused */
+    struct client_sample clients; /* that sent an alert */
     char server_name[256];        /* of one of the handshakes */
 };
 

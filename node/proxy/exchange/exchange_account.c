@@ -130,6 +130,16 @@ static __attribute__((noinline)) struct proxy_flow *select_flow(const struct exc
     return flow;
 }
 
+/* A long download is not slow. */
+static __attribute__((noinline)) void note_slow_client(const struct exchange *exchange,
+                                                       struct proxy_flow *flow)
+{
+    if (flow->slow_clients.count < CLIENTS_NEEDED && exchange->head_ns != 0 &&
+        histogram_bucket(exchange->head_ns - exchange->start_ns) >= FLOW_SLOW_BUCKET) {
+        client_sample_add(&flow->slow_clients, client_hash(&exchange->client_addr));
+    }
+}
+
 static inline void record_flow(const struct exchange *exchange, size_t klass, size_t bucket,
                                bool head_is_now)
 {
@@ -149,6 +159,9 @@ static inline void record_flow(const struct exchange *exchange, size_t klass, si
     values[FLOW_BYTES_OUT] += exchange->bytes_out;
     values[FLOW_CLASS + klass]++;
     values[FLOW_BUCKET + bucket]++;
+    if (UNLIKELY(bucket >= FLOW_SLOW_BUCKET)) {
+        note_slow_client(exchange, flow);
+    }
     /* After a 5xx response, head_ns may be that of an attempt that was retried. */
     if (UNLIKELY(!head_is_now) && exchange->head_ns != 0 && klass < 5) {
         values[FLOW_FIRST_BYTE + bucket]--;

@@ -59,7 +59,9 @@ static void record_handshake(struct worker *worker, const struct acceptor *accep
         counts->table = acceptor->table;
         counts->alerts += is_alert;
         counts->broken += !is_alert;
-        client_sample_add(&counts->clients, client_hash(refuser));
+        if (is_alert) { /* scanners merely close the connection */
+            client_sample_add(&counts->clients, client_hash(refuser));
+        }
         (void)snprintf(counts->server_name, sizeof(counts->server_name), "%s", name);
     }
     recorder_close(recorder, table);

@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import itertools
 import socket
 
 import pytest
@@ -124,15 +125,49 @@ def test_health_checks_name_a_few_endpoints_and_sum_up_many(shared, unique, make
     await_listed(shared[2], unique)
 
 
-@pytest.mark.parametrize("balance, clients", [("Random", 8), ("Random", 1), ("RoundRobin", 2)])
-def test_a_slow_endpoint(shared, unique, make_origin, balance, clients):
-    slow = make_origin("slow", delay=1.1)
+@pytest.mark.parametrize("balance, clients, severity", [("Random", 8, "Warning"), ("RoundRobin", 2, "Notice")])
+def test_a_slow_endpoint(shared, unique, make_origin, balance, clients, severity):
+    slow, sources = make_origin("slow", delay=1.1), itertools.count()
     host = deploy(shared, unique, make_origin("a").address, make_origin("b").address, slow.address,
                   backend_spec={"balance": balance})
     with Load([shared[0].http_port], host, clients=clients, pause=0.05):
-        await_problem(shared[1], "EndpointSlow", f"{unique}/{slow.address}", severity="Warning")
+        await_problem(shared[1], "EndpointSlow", f"{unique}/{slow.address}", "take more than", severity=severity)
+        if severity == "Notice":  # one client could time its slow pages for that endpoint's turns
+            await_listed(shared[1], unique, ("EndpointSlow", "Warning", f"{unique}/{slow.address}"),
+                         traffic=lambda: [status(shared[0], host, next(sources) % 20 + 2) for _ in range(3)])
         slow.delay = 0
         await_no_problem(shared[1], "EndpointSlow", f"{unique}/{slow.address}")
+
+
+@pytest.mark.parametrize("balance", ["Random", "RoundRobin"])
+def test_a_client_that_alternates_pages_gets_no_endpoint_blamed(shared, unique, make_origin, balance):
+    origins = [make_origin(name, status=lambda path: 500 if path == "/bug" else 200) for name in "ab"]
+    host = deploy(shared, unique, *(origin.address for origin in origins), backend_spec={"balance": balance})
+    connection = http.client.HTTPConnection("127.0.0.1", shared[0].http_port, 30 * SLOW)
+    seen = []
+
+    def alternate():
+        for path in ("/", "/bug"):
+            connection.request("GET", path, headers={"Host": host})
+            connection.getresponse().read()
+        seen.extend(severity for _, severity, _ in listed(shared[0], unique))
+        return len(seen) >= 20
+
+    with contextlib.closing(connection):
+        until(alternate, "the failures have been listed for a while", 60, pause=0.4)
+    assert set(seen) == {"Notice"}
+
+
+@pytest.mark.parametrize("fault, code, words", [({"delay": 300}, "EndpointHanging", "it hangs"),
+                                                ({"status": lambda _: 500}, "EndpointFailing", "status 500")],
+                         ids=["hangs", "fails"])
+def test_a_broken_endpoint_with_little_traffic(shared, unique, make_origin, fault, code, words):
+    bad = make_origin("bad", **fault)
+    host = deploy(shared, unique, make_origin("good").address, bad.address, timeouts={"server": "2s"})
+    with Load([shared[0].http_port], host, clients=4, pause=0.3):
+        await_listed(shared[1], unique, (code, "Warning", f"{unique}/{bad.address}"))
+        await_problem(shared[1], code, f"{unique}/{bad.address}", words)
+        bad.released.set()
 
 
 def test_errors_are_severe_only_if_several_clients_get_them(shared, unique, make_origin):

@@ -36,10 +36,11 @@ def test_a_chain_without_its_intermediate(site):
     assert site.curl() == 0
     await_problem(site.node, "HandshakesRefused", "default/web", "lacks an intermediate", severity="Notice")
     assert "intermediate" in site.warnings("certificates", "web")
+    assert explained(site)["result"].startswith("some clients refuse the TLS handshake")
     assert [one["code"] for one in explained(site)["problemRecords"]] == ["HandshakesRefused"]
     assert not any(is_accepted(site, source) for source in range(2, 7))
     await_problem(site.node, "HandshakesRefused", "default/web", severity="Critical")
-    site.apply(site.leaf.document())
+    assert not site.apply(site.leaf.document())
     await_no_problem(site.node, "HandshakesRefused")
 
 
@@ -52,6 +53,24 @@ def test_strangers_cannot_make_a_sound_certificate_severe(site):
     assert len(problems(site.node, "HandshakesRefused")) == 1
     until(lambda: is_accepted(site, 1) and site.curl() and not problems(site.node, "HandshakesRefused"),
           "successes end it", 30)
+
+
+def test_scanners_of_a_private_site_stay_a_notice(site):
+    root = issue("private root")
+    site.apply(issue(HOST, root).document())
+    outgoing = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname=HOST).do_handshake()
+    hello = outgoing.read()
+    for source in range(1, 11):
+        with socket.create_connection(("127.0.0.1", site.port), 30 * SLOW, (f"127.0.0.{source}", 0)) as sock:
+            sock.sendall(hello)
+            assert sock.recv(1)
+    assert await_problem(site.node, "HandshakesRefused", "default/web")["severity"] == "Notice"
+    site.apply(issue(HOST, issue("private intermediate", root, ca=True)).document())
+    await_no_problem(site.node, "HandshakesRefused")
+    assert not any(is_accepted(site, source) for source in range(1, 11))
+    assert await_problem(site.node, "HandshakesRefused", "default/web")["severity"] == "Notice"
 
 
 def test_a_certificate_for_another_name(site):
@@ -74,6 +93,7 @@ def test_expiry_needs_no_traffic(site):
     assert not problems(site.node, "CertificateInvalid")
     site.apply(issue(HOST, site.intermediate, expires=-DAY).document(), edge())
     await_problem(site.node, "CertificateInvalid", "default/web", "expired at", severity="Critical")
+    assert not problems(site.node, subject="default/r", code="ObjectWarning")
     assert "Certificate default/web has expired; without verification" in explained(site)["result"]
     site.apply(site.leaf.document())
     await_no_problem(site.node, "CertificateInvalid")

@@ -1,13 +1,13 @@
 /*
- * Which endpoints count as slow, in simulated time.
+ * Which endpoints are outliers, in simulated time.
  */
 #include "node/base/hash.h"
-#include "node/control/traffic/latencies.h"
+#include "node/control/traffic/outliers.h"
 #include "tests/support/unit.h"
 
 enum { FAST = 2, MEDIUM = 8, SLOW = 11 }; /* the buckets up to 2.5 ms, 250 ms and 2.5 s */
 
-static struct timed_backend *table;
+static struct compared_backend *table;
 static size_t slow_ticks;
 
 static void respond(size_t endpoint, size_t bucket)
@@ -16,7 +16,7 @@ static void respond(size_t endpoint, size_t bucket)
     (void)snprintf(key, sizeof(key), "shop/web\tRoute\tshop/app\t10.0.0.%zu:80", endpoint);
     struct proxy_flow flow = {.key = key};
     flow.counts.values[FLOW_BUCKET + bucket] = 1;
-    latencies_add(&table, &flow);
+    outliers_add(&table, &flow);
 }
 
 static void on_slow(void *arg UNUSED, const char *backend)
@@ -32,12 +32,12 @@ static bool after(int seconds, size_t first, size_t others)
         for (size_t endpoint = 0; first != 0 && endpoint < 3; endpoint++) {
             respond(endpoint, endpoint == 0 ? first : others);
         }
-        latencies_tick(&table, on_slow, NULL);
+        outliers_tick(&table, on_slow, NULL);
     }
     struct addr addr;
     struct err_info err;
     assert_int_equal(addr_parse("10.0.0.0:80", &addr, &err), RC_OK);
-    return latencies_is_slow(table, "shop/app", &addr);
+    return outliers_find(table, "shop/app", &addr).symptom == SYMPTOM_SLOW;
 }
 
 static void an_endpoint_is_slow_only_beside_faster_ones(void **state UNUSED)
@@ -64,21 +64,45 @@ static void slow_pages_single_out_no_endpoint_for_long(void **state UNUSED)
             for (uint64_t second = 0; second < SECONDS; second++) {
                 size_t before = slow_ticks;
                 respond(second % endpoints, hash_mix64(second) % 100 < percent ? SLOW : FAST);
-                latencies_tick(&table, on_slow, NULL);
+                outliers_tick(&table, on_slow, NULL);
                 run = slow_ticks != before ? run + 1 : 0;
                 longest = MAX(longest, run);
             }
             assert_in_range(slow_ticks, 0, SECONDS / 500);
             assert_in_range(longest, 0, 15);
-            latencies_free(&table);
+            outliers_free(&table);
         }
     }
+}
+
+static struct outlier first_outlier(bool is_avoided)
+{
+    struct addr addr;
+    struct err_info err;
+    assert_int_equal(addr_parse("10.0.0.0:80", &addr, &err), RC_OK);
+    if (is_avoided) {
+        outliers_note_avoided(&table, "shop/app", &addr);
+    }
+    return outliers_find(table, "shop/app", &addr);
+}
+
+static void only_diverted_requests_that_succeed_prove_the_fault(void **state UNUSED)
+{
+    assert_true(after(10, SLOW, FAST));
+    assert_false(first_outlier(false).is_proven);
+    assert_true(first_outlier(true).is_proven);
+    respond(1, SLOW); /* the slow page has followed the turn to a peer */
+    (void)after(1, SLOW, FAST);
+    assert_true(after(6, SLOW, FAST));
+    assert_false(first_outlier(true).is_proven);
+    outliers_free(&table);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_endpoint_is_slow_only_beside_faster_ones),
+        cmocka_unit_test(only_diverted_requests_that_succeed_prove_the_fault),
         cmocka_unit_test(slow_pages_single_out_no_endpoint_for_long),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
