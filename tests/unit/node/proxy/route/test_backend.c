@@ -123,7 +123,7 @@ static void test_users_keep_a_removed_endpoint(void **state)
     endpoint_ref(one);
     configure("2");
     (void)qsbr_reclaim(&catalog.qsbr);
-    assert_string_equal(one->text, "127.0.0.1:1");
+    assert_string_equal(endpoint_text(one), "127.0.0.1:1");
     assert_true(endpoint_is_gone(one));
     endpoint_unref(one);
 }
