@@ -19,15 +19,15 @@ enum {
 /* The texts are copied. */
 struct problem_finding {
     enum problem_code code;
-    const char *kind;    /* of the subject, such as "Route" or "Node" */
-    const char *subject; /* "name", or "namespace/name", which that namespace's tokens may see */
-    const char *backend; /* for the kind "Endpoint": the name of one Backend that has it */
     enum problem_severity severity; /* SEVERITY_NONE: the usual one of the code */
-    uint64_t since_wall_ms;         /* 0: since it was first added */
-    uint32_t hold_ms;               /* it lasts this long without being added again */
+    const char *kind;               /* of the subject, such as "Route" or "Node" */
+    const char *subject;    /* "name", or "namespace/name", which that namespace's tokens may see */
+    const char *backend;    /* for the kind "Endpoint": the name of one Backend that has it */
+    uint64_t since_wall_ms; /* 0: since it was first added */
     /* Set it if a client could cause the finding. The problem is then a notice until the samples of
      * all nodes together have CLIENTS_NEEDED clients. */
     const struct client_sample *clients;
+    uint32_t hold_ms; /* it lasts this long without being added again */
     /* Another problem names the cause. This one is not listed, but its incident stays open. */
     bool is_covered;
 };

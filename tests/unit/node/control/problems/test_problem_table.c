@@ -15,9 +15,9 @@ static const char id[] = "0123456789abcdef";
 static struct gossip_member members[MEMBERS];
 static struct problem_table table;
 
-const struct gossip_member *member_with_id(const struct gossip *core UNUSED, uint64_t member)
+const struct gossip_member *member_with_id(const struct gossip *core UNUSED, uint64_t id)
 {
-    return &members[member];
+    return &members[id];
 }
 
 bool status_is_running(const struct gossip_member *member)
