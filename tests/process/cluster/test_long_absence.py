@@ -6,6 +6,7 @@ from support import releases
 from support.api import backend
 from support.cluster import Node
 from support.damage import edit, names, routes
+from support.problems import await_no_problem, await_problem
 from support.tenants import tenant_headers
 from support.wait import until
 
@@ -128,5 +129,7 @@ def test_an_operator_accepts_the_last_node(make_cluster):
         node.kill()
     come_back(cluster, cluster[0])
     assert write(cluster[0], "new", token).status == 503
+    await_problem(cluster[0], "NodeReadOnly", cluster[0].name, "has not compared")
     assert cluster[0].ctl("quarantine", "agree").returncode == 0
     assert write(cluster[0], "new", token).status == 200
+    await_no_problem(cluster[0], "NodeReadOnly")

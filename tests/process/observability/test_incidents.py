@@ -274,6 +274,22 @@ def test_incident_leaves_no_node_behind(separable):
     await_saved(cut)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("direction", ["in", "out"])
+def test_one_way_link_gives_no_incident_about_a_healthy_node(separable, direction):
+    cluster, receiver = separable
+    cut, healthy, _ = by_rank(cluster)
+    set_alerts(healthy, receiver.webhook("chat"), heartbeat=beating(receiver), openAfter="30s")
+    cluster.wait_in_step()
+    gossip_filter.drop(*(rule for transport in ("tcp", "udp")
+                         for rule in gossip_filter.rules(cluster, cut, transport, direction)))
+    until(lambda: receiver.told("chat", cut.name), "the broken link is reported", 120, pause=0.5)
+    await_beats(receiver, 45)
+    gossip_filter.drop()
+    until(lambda: {item["state"] for item in cut.api.list("incidents")} == {"Closed"}, "all are closed", 120, pause=0.5)
+    assert {item["subject"]["name"] for node in cluster for item in node.api.list("incidents")} == {cut.name}
+
+
 def test_incidents_of_a_partition_converge(separable):
     cluster, receiver = separable
     set_alerts(cluster[0], receiver.webhook("chat"), closeAfter="1h")

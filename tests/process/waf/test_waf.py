@@ -26,6 +26,7 @@ from support.client import send_raw
 from support.cluster import BIN
 from support.origin import Origin
 from support.ports import free_port
+from support.problems import problems
 from support.size import sized
 from support.waf_program import SkeinWaf, field
 from support.wait import until
@@ -287,6 +288,8 @@ def test_requests_without_a_verdict(nodes):
     for host, text in (("dead.closed", "firewall cannot inspect"), ("dead.open", "pass uninspected")):
         until(lambda: send(nodes[0], host) and text in str(nodes[1].api.get("routes", host)["status"].get("problems")),
               f"the status of {host} has the problem", 30, pause=0.2)
+    until(lambda: send(nodes[0], "dead.open") and problems(nodes[1], "WafBypassed", "default/dead.open"),
+          "the bypass is a problem", 60, pause=0.2)
 
 
 def test_a_waf_of_another_namespace_needs_a_grant_and_a_loop_ends(nodes):
