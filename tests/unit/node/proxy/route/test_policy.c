@@ -71,17 +71,19 @@ static void unsound_policies_are_refused(void **state)
     const struct {
         struct proxy_policy policy;
         const char *says;
+        int rc;
     } rows[] = {
-        {{.allow_from = TEXTS("10.0.0.0/8", "x")}, "allowFrom"},
-        {{.deny_from = TEXTS("")}, "denyFrom"},
-        {*POLICY_OF("{headers: {request: [{name: Host, value: x}]}}"), "Host"},
-        {*POLICY_OF("{headers: {response: [{name: a b, value: x}]}}"), "a b"},
-        {*POLICY_OF("{headers: {response: [{name: X, value: '%{no}'}]}}"), "header X"},
+        {{.allow_from = TEXTS("10.0.0.0/8", "x")}, "allowFrom", RC_INVALID},
+        {{.deny_from = TEXTS("")}, "denyFrom", RC_INVALID},
+        {*POLICY_OF("{headers: {request: [{name: Host, value: x}]}}"), "Host", RC_INVALID},
+        {*POLICY_OF("{headers: {response: [{name: a b, value: x}]}}"), "a b", RC_INVALID},
+        {*POLICY_OF("{headers: {response: [{name: X, value: '%{no}'}]}}"), "header X",
+         RC_NOT_FOUND},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct policy *policy = NULL;
         struct err_info err = {0};
-        assert_int_equal(policy_new(&catalog, "ns/r", &rows[i].policy, &policy, &err), RC_INVALID);
+        assert_int_equal(policy_new(&catalog, "ns/r", &rows[i].policy, &policy, &err), rows[i].rc);
         assert_null(policy);
         assert_non_null(strstr(err.text, "route ns/r: "));
         assert_non_null(strstr(err.text, rows[i].says));
@@ -131,7 +133,9 @@ static void settings(void **state)
         *DEFAULTS_OF("{uniqueId: {header: X, format: '%{route}'}}")};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct err_info err = {0};
-        assert_int_equal(policy_base_new(&bad[i], &catalog, &base, &err), RC_INVALID);
+        bool has_unknown_variable = i == ARRAY_LEN(bad) - 1;
+        assert_int_equal(policy_base_new(&bad[i], &catalog, &base, &err),
+                         has_unknown_variable ? RC_NOT_FOUND : RC_INVALID);
         assert_non_null(strstr(err.text, "settings: "));
     }
 }
