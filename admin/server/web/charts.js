@@ -35,7 +35,7 @@ const color = (name) => getComputedStyle(document.documentElement).getPropertyVa
 const clock = (time, withSeconds) => new Date(time)
   .toLocaleTimeString(undefined, { hour: "numeric", minute: "2-digit", second: withSeconds ? "2-digit" : undefined });
 
-// A dashed line for each change, with a triangle on the time axis, and a bar at the top for each incident.
+// A dashed line for each change, with a triangle on the time axis, and a shade for the duration of each incident.
 const changeMarks = {
   id: "changes",
   /** @type {(chart: any, args: unknown, options: {times: number[], spans: number[][]}) => void} */
@@ -48,7 +48,10 @@ const changeMarks = {
       ctx.fill(new Path2D(`M${x} ${bottom}l4 7h-8z`));
     }
     ctx.fillStyle = color("bad");
-    for (const [from, to] of spans.map((span) => span.map((time) => scales.x.getPixelForValue(time)))) ctx.fillRect(from, top, Math.max(2, to - from), 3);
+    ctx.globalAlpha = 0.09;
+    const shade = new Path2D();
+    for (const [from, to] of spans.map((span) => span.map((time) => scales.x.getPixelForValue(time)))) shade.rect(from, top, Math.max(2, to - from), bottom - top);
+    ctx.fill(shade);
     ctx.restore();
   },
 };

@@ -44,7 +44,7 @@ function showTraffic(traffic, history, changes, incidents) {
   const classes = Object.entries(total.responses || {}).filter(([, responses]) => responses)
     .map(([name, responses]) => `${name === "none" ? "incomplete" : name} ${number(100 * responses / total.requests)}%`);
   const notes = [h("p", { class: "faint" }, h("span", { class: "change" }, "\u25b2"), " Configuration change. ",
-    incidents.length ? [h("span", { class: "bad" }, "\u25ac"), " Incident. "] : null,
+    incidents.length ? "Incidents are shaded. " : null,
     "Charts cover the last hour; drag across one to zoom. Numbers cover the last 10 seconds",
     classes.length ? `: ${classes.join(", ")}.` : ".",
     total.latencyMs ? ` Complete responses took ${duration(total.latencyMs.p99)} at p99.` : null)];
