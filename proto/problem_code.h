@@ -22,6 +22,8 @@ enum problem_trait {
     PROBLEM_ON_REQUEST = 2,
     /* The status of the subject has no sentence of its own for it, and gets the message. */
     PROBLEM_JOINS_STATUS = 4,
+    /* Its severity rests on recent requests, which a restarted node must first collect. */
+    PROBLEM_NEEDS_TRAFFIC = 8,
 };
 
 /*

@@ -6,19 +6,19 @@ X(EndpointDown, EndpointUnresolved, WARNING, 0, "An endpoint fails its health ch
   "Repair or remove the endpoint, or correct the `healthCheck` of its Backend.")
 X(EndpointUnreachable, EndpointUnresolved, WARNING, 0, "Connections to an endpoint fail.",
   "Start the application, check its address and the firewall, or remove the endpoint.")
-X(EndpointHanging, EndpointUnresolved, WARNING, 0,
+X(EndpointHanging, EndpointUnresolved, WARNING, PROBLEM_NEEDS_TRAFFIC,
   "An endpoint accepts requests and does not respond.",
   "Restart the application, or take it out with `skeinctl drain endpoint BACKEND/ADDRESS`.")
-X(EndpointFailing, EndpointUnresolved, WARNING, 0,
+X(EndpointFailing, EndpointUnresolved, WARNING, PROBLEM_NEEDS_TRAFFIC,
   "An endpoint fails more requests than the others, or is ejected.",
   "Read the application's log, or take it out with `skeinctl drain endpoint BACKEND/ADDRESS`.")
-X(EndpointSlow, EndpointUnresolved, WARNING, 0,
+X(EndpointSlow, EndpointUnresolved, WARNING, PROBLEM_NEEDS_TRAFFIC,
   "An endpoint is much slower than the others, so it gets fewer requests.",
   "Check the load of its machine, or lower its `weight`.")
-X(BackendDegraded, BackendDegraded, WARNING, 0,
+X(BackendDegraded, BackendDegraded, WARNING, PROBLEM_NEEDS_TRAFFIC,
   "Four or more endpoints of a Backend have problems.",
   "List them with `skeinctl get endpoints --troubled`, and look for a common cause.")
-X(TrafficFailing, TrafficFailing, CRITICAL, 0,
+X(TrafficFailing, TrafficFailing, CRITICAL, PROBLEM_NEEDS_TRAFFIC,
   "At least 5% of a route's requests fail, and no other problem explains it.",
   "Find the reason code with `skeinctl tail HOST`, and read the application's log.")
 X(WafBypassed, WafBypassed, WARNING, 0,

@@ -19,7 +19,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { STEP_MAX_MS = 2000 }; /* a node that was suspended has seen nothing in that time */
+enum {
+    STEP_MAX_MS = 2000, /* a node that was suspended has seen nothing in that time */
+    LINGER_FACTOR = 5,
+};
 
 /* A problem that exists, has existed a moment ago, or has an open incident. */
 struct problem_watch {
@@ -31,6 +34,7 @@ struct problem_watch {
     uint64_t opener_away_ms;
     /* These are valid during one tick. */
     const struct problem_record *record;
+    bool lingers; /* it is a notice, perhaps only for lack of requests */
     struct incident_entry *open;
 };
 
@@ -51,6 +55,8 @@ static void watch_record(void *incidents, const struct problem_record *record)
 {
     if (record->severity >= SEVERITY_WARNING) {
         use_watch(incidents, strtoull(record->id, NULL, 16))->record = record;
+    } else if ((problem_definition(record->code)->traits & PROBLEM_NEEDS_TRAFFIC) != 0) {
+        use_watch(incidents, strtoull(record->id, NULL, 16))->lingers = true;
     }
 }
 
@@ -178,7 +184,8 @@ static void advance_watch(struct incidents *incidents, struct problem_watch *wat
 {
     const struct problem_record *record = watch->record;
     if (record == NULL) {
-        problem_timer_advance(&watch->timer, SEVERITY_NONE, false, elapsed_ms, terms);
+        uint64_t factor = watch->lingers && watch->open != NULL ? LINGER_FACTOR : 1;
+        problem_timer_advance(&watch->timer, SEVERITY_NONE, false, elapsed_ms / factor, terms);
     } else if (watch->since_wall_ms == 0) {
         watch->since_wall_ms = record->since_wall_ms + incidents_clock_correction(incidents);
         watch->timer.absent_ms = 0;
@@ -226,6 +233,7 @@ static void follow_problems(struct incidents *incidents)
         }
         bool is_open = watch->open != NULL && incident_is_open(&watch->open->incident);
         watch->record = NULL;
+        watch->lingers = false;
         watch->open = NULL;
         if (!is_open && watch->timer.absent_ms >= terms.close_after_ms) {
             HASH_DEL(incidents->watches, watch);

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import threading
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -171,6 +172,31 @@ def test_incident_outlasts_an_upgrade_a_restart_and_a_full_disk(make_cluster, re
             assert await_incident(node, first.subject)["id"] == opened["id"]
     assert receiver.told("chat", first.subject) == [(opened["id"], "Open")]
     assert set(receiver.told("chat", second.subject)) == {(pending["id"], "Open")}
+
+
+@pytest.mark.scale
+def test_restart_does_not_resolve_a_fault_that_requests_reveal(make_cluster, receiver, make_origin):
+    def fail(sources):
+        for source in sources:
+            with contextlib.closing(HTTPConnection("127.0.0.1", node.http_port, 30, (f"127.0.0.{source}", 0))) as one:
+                one.request("GET", "/", headers={"Host": "app.test"})
+                assert one.getresponse().status == 500
+        return True
+
+    node, origin = make_cluster(1, workers=1).start()[0], make_origin("app", status=lambda _: 500)
+    subject = f"default/{origin.address}"
+    apply(node, backend("app", origin.address), route("app", "app.test", "app"))
+    set_alerts(node, receiver.webhook("chat"), heartbeat=beating(receiver), closeAfter="8s")
+    until(lambda: fail(range(1, 6)) and receiver.told("chat", subject), "the fault is sent", 60, pause=0.2)
+    await_saved(node)
+    node.stop()
+    node.start().wait_ready()
+    beats = len(receiver.got("beat")) + 10
+    until(lambda: fail([1]) and len(receiver.got("beat")) >= beats, "closeAfter has passed", 60, pause=0.2)
+    await_problem(node, "EndpointFailing", subject, severity="Notice")
+    assert [incident["state"] for incident in incidents(node, subject)] == ["Open"]
+    until(lambda: fail([1]) and incidents(node, subject)[0]["state"] == "Closed", "one client cannot keep it open", 90,
+          pause=0.2)
 
 
 def test_failing_receivers_delay_no_other(make_cluster, receiver):
