@@ -105,6 +105,10 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
     char subject[OBJECT_ID_MAX + 1], text[FINDING_MESSAGE_MAX];
     choose_subject(context, &parts, cause, subject, &finding);
     flow_failure_text(&failure->failure, parts.address, text, sizeof(text));
+    if (cause == FLOW_CAUSE_NO_ENDPOINT && strcmp(finding.kind, "Backend") == 0 &&
+        !pool_named(context->routing, finding.subject)->exists) {
+        (void)snprintf(text, sizeof(text), "the Backend does not exist");
+    }
     findings_add(context->findings, &finding, "%s traffic of %s %s is failing: %s",
                  failure->percent >= OUTAGE_PERCENT_MIN ? "all" : "some", parts.kind,
                  strchr(parts.route, '/') + 1, text);

@@ -183,6 +183,13 @@ def test_errors_are_severe_only_if_several_clients_get_them(shared, unique, make
     await_listed(shared[2], unique, traffic=lambda: [status(node, host) for node in shared])
 
 
+def test_requests_for_a_missing_backend(shared, unique):
+    shared[0].api.apply(documents(route("web", f"{unique}.test", "absent", namespace=unique)))
+    await_listed(shared[2], unique, ("TrafficFailing", "Critical", f"{unique}/absent"),
+                 traffic=lambda: [status(shared[0], f"{unique}.test", source) for source in range(1, 6)])
+    await_problem(shared[2], "TrafficFailing", f"{unique}/absent", "the Backend does not exist")
+
+
 @pytest.mark.parametrize("refusal, code, words", [(429, "RequestsRefused", "429 (rate_limited)"),
                                                   (503, "TrafficFailing", "all traffic")], ids=["429", "503"])
 def test_refusals_stay_a_notice(shared, unique, make_origin, refusal, code, words):
