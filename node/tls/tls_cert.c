@@ -252,6 +252,21 @@ uint64_t tls_cert_id(const struct tls_cert *cert)
     return cert->id;
 }
 
+bool tls_cert_was_accepted(const struct tls_cert *cert)
+{
+    return atomic_load_explicit(&cert->was_accepted, memory_order_relaxed);
+}
+
+void tls_cert_note_accepted(struct tls_cert *cert)
+{
+    if (!tls_cert_was_accepted(cert)) {
+        atomic_store_explicit(&cert->was_accepted, true, memory_order_relaxed);
+        for (size_t i = 0; i < cert->part_count; i++) {
+            atomic_store_explicit(&cert->parts[i]->was_accepted, true, memory_order_relaxed);
+        }
+    }
+}
+
 static bool has_name(const struct tls_cert_info *info, const char *name, size_t len, bool wildcard)
 {
     for (size_t i = 0; i < info->name_count; i++) {

@@ -120,6 +120,9 @@ void tls_cert_unref(struct tls_cert *cert); /* NULL is accepted */
 const struct tls_cert_info *tls_cert_info(const struct tls_cert *cert);
 /* Unique in this process, never 0: the key of caches. */
 uint64_t tls_cert_id(const struct tls_cert *cert);
+/* Notes that a client has completed a full handshake with it. Thread: any. */
+void tls_cert_note_accepted(struct tls_cert *cert);
+bool tls_cert_was_accepted(const struct tls_cert *cert);
 
 /* Does it cover the canonical host? A host "*.a.b" is covered by the same name only; "x.a.b" by
  * itself or "*.a.b". */

@@ -347,6 +347,9 @@ static int handshake(struct tls_engine *eng)
                        "the peer did not prove the shared key");
     }
     if (eng->role == TLS_SERVER && eng->session.lib != NULL) {
+        if (eng->session.cert != NULL && SSL_session_reused(eng->ssl) != 1) {
+            tls_cert_note_accepted(eng->session.cert);
+        }
         tls_cert_unref(eng->session.cert);
         eng->session.cert = NULL;
     }

@@ -118,6 +118,7 @@ struct tls_pair {
 
 struct tls_cert {
     atomic_uint refs;
+    atomic_bool was_accepted;
     uint64_t id;
     size_t pair_count;
     struct tls_pair pairs[TLS_CERT_PAIRS_MAX];

@@ -33,7 +33,8 @@ void tls_trust_free(struct tls_trust *trust)
     }
 }
 
-static bool verifies_pair(const struct tls_trust *trust, const struct tls_pair *pair)
+static enum tls_chain_state verify_pair(const struct tls_trust *trust, const struct tls_pair *pair,
+                                        bool is_self_signed)
 {
     struct tls_parsed parsed = {0};
     enum tls_cert_part part;
@@ -43,21 +44,23 @@ static bool verifies_pair(const struct tls_trust *trust, const struct tls_pair *
                       X509_STORE_CTX_init(ctx, trust->store, parsed.leaf, parsed.chain) == 1 &&
                       X509_STORE_CTX_set_purpose(ctx, X509_PURPOSE_SSL_SERVER) == 1 &&
                       X509_verify_cert(ctx) == 1;
+    bool is_public =
+        parsed.leaf != NULL && X509_get_ext_by_NID(parsed.leaf, NID_ct_precert_scts, -1) >= 0;
     X509_STORE_CTX_free(ctx);
     tls_parsed_clear(&parsed);
     tls_err_clear();
-    return is_trusted;
+    if (is_trusted || pair->chain_count > 1 || is_self_signed) {
+        return is_trusted ? TLS_CHAIN_TRUSTED : TLS_CHAIN_UNTRUSTED;
+    }
+    return is_public ? TLS_CHAIN_INCOMPLETE : TLS_CHAIN_LEAF_ALONE;
 }
 
 enum tls_chain_state tls_trust_verify(const struct tls_trust *trust, const struct tls_cert *cert)
 {
     enum tls_chain_state worst = TLS_CHAIN_TRUSTED;
     for (size_t i = 0; i < cert->pair_count; i++) {
-        if (!verifies_pair(trust, &cert->pairs[i])) {
-            bool is_alone = cert->pairs[i].chain_count == 1 && !cert->info.self_signed;
-            enum tls_chain_state state = is_alone ? TLS_CHAIN_LEAF_ALONE : TLS_CHAIN_UNTRUSTED;
-            worst = MAX(worst, state);
-        }
+        enum tls_chain_state state = verify_pair(trust, &cert->pairs[i], cert->info.self_signed);
+        worst = MAX(worst, state);
     }
     return worst;
 }

@@ -18,6 +18,7 @@ enum tls_chain_state {
     TLS_CHAIN_TRUSTED,
     TLS_CHAIN_UNTRUSTED,  /* it has an intermediate or is self-signed, so its root may be private */
     TLS_CHAIN_LEAF_ALONE, /* it is untrusted, and has neither */
+    TLS_CHAIN_INCOMPLETE, /* it is alone, and the timestamps of public logs show a public CA */
 };
 
 /* The worst state of its chains, never TLS_CHAIN_UNKNOWN. Names are not compared. */

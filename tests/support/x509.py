@@ -42,7 +42,7 @@ class Identity:
 
 def issue(name: str, issuer: Optional[Identity] = None, *, ca: bool = False, key: Any = None,
           expires: float = 400 * DAY, subject: str = "", responder: bool = False,
-          alt_names: Sequence[Any] = ()) -> Identity:
+          alt_names: Sequence[Any] = (), public: bool = False) -> Identity:
     """Without an issuer, the result is a root CA. subject is RFC 4514 text that replaces CN=name."""
     key = key or ec.generate_private_key(ec.SECP256R1())
     own = x509.Name.from_rfc4514_string(subject or f"CN={name}")
@@ -59,6 +59,9 @@ def issue(name: str, issuer: Optional[Identity] = None, *, ca: bool = False, key
         builder = builder.add_extension(x509.KeyUsage(
             digital_signature=True, key_cert_sign=True, crl_sign=True, content_commitment=False, key_encipherment=False,
             data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False), True)
+    if public:  # an empty list of signed certificate timestamps
+        timestamps = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.3.6.1.4.1.11129.2.4.2"), b"\x04\x02\x00\x00")
+        builder = builder.add_extension(timestamps, False)
     if responder:
         builder = builder.add_extension(x509.ExtendedKeyUsage([x509.OID_OCSP_SIGNING]), False)
     cert = builder.sign(issuer.key if issuer else key, hashes.SHA256())

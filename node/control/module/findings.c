@@ -64,7 +64,8 @@ void findings_free(struct findings *findings)
 /* The severity that this node alone can give a finding. */
 static enum problem_severity proven_severity(const struct problem_finding *finding)
 {
-    bool is_proven = finding->clients == NULL || finding->clients->count >= CLIENTS_NEEDED;
+    bool is_proven = finding->clients == NULL ||
+                     (finding->clients->count >= CLIENTS_NEEDED && !finding->is_refuted);
     return is_proven ? finding->severity : SEVERITY_NOTICE;
 }
 
@@ -181,8 +182,8 @@ static void tell_if_changed(struct finding_entry *entry, uint64_t now_ms,
                             const struct findings_listener *listener)
 {
     const struct problem_finding *finding = &entry->finding;
-    uint64_t traits = (uint64_t)finding->severity << 2 | (uint64_t)finding->is_covered << 1 |
-                      (uint64_t)(finding->clients != NULL);
+    uint64_t traits = (uint64_t)finding->severity << 3 | (uint64_t)finding->is_refuted << 2 |
+                      (uint64_t)finding->is_covered << 1 | (uint64_t)(finding->clients != NULL);
     /* It does not matter which clients a full sample has. */
     size_t sampled = entry->clients.count % CLIENTS_NEEDED * sizeof(entry->clients.hashes[0]);
     uint64_t facts = hash_sip64(traits, (uint64_t)finding->code << 8 | entry->clients.count,

@@ -28,6 +28,8 @@ struct problem_finding {
      * all nodes together have CLIENTS_NEEDED clients. */
     const struct client_sample *clients;
     uint32_t hold_ms; /* it lasts this long without being added again */
+    /* Other clients do not meet it here, so it is a notice whatever samples the nodes have. */
+    bool is_refuted;
     /* Another problem names the cause. This one is not listed, but its incident stays open. */
     bool is_covered;
 };

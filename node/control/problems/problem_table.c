@@ -31,6 +31,7 @@ size_t problem_fact_pack(const struct problem_finding *finding, const char *mess
     if (finding->clients != NULL) {
         clients = *finding->clients;
         fact.has_needs_clients = fact.needs_clients = true;
+        fact.has_refuted = fact.refuted = finding->is_refuted;
         fact.clients = clients.hashes;
         fact.n_clients = clients.count;
     }
@@ -74,6 +75,7 @@ static struct member_report *report_new(const Skein__Facts__ProblemFact *fact, s
     record->since_wall_ms = fact->since_wall_ms;
     record->is_covered = fact->covered;
     report->needs_clients = fact->needs_clients;
+    report->is_refuted = fact->refuted;
     for (size_t i = 0; i < fact->n_clients; i++) {
         client_sample_add(&report->clients, fact->clients[i]);
     }
@@ -120,6 +122,7 @@ static bool merge_reports(struct problem_entry *entry, const struct gossip *core
                           struct problem_record *ret_record)
 {
     struct client_sample clients = {0};
+    bool is_refuted = false;
     uint64_t since_wall_ms = entry->is_present ? entry->record.since_wall_ms : time_wall_ms();
     for (struct member_report *report = entry->reports; report != NULL; report = report->next) {
         const struct gossip_member *member = member_with_id(core, report->member);
@@ -128,6 +131,7 @@ static bool merge_reports(struct problem_entry *entry, const struct gossip *core
             continue;
         }
         since_wall_ms = MIN(since_wall_ms, local_start(report, member));
+        is_refuted |= report->is_refuted;
         for (size_t i = 0; i < report->clients.count; i++) {
             client_sample_add(&clients, report->clients.hashes[i]);
         }
@@ -135,7 +139,7 @@ static bool merge_reports(struct problem_entry *entry, const struct gossip *core
     bool is_present = false;
     for (const struct member_report *at = entry->reports; at != NULL; at = at->next) {
         struct problem_record record = at->record;
-        if (at->needs_clients && clients.count < CLIENTS_NEEDED) {
+        if (at->needs_clients && (clients.count < CLIENTS_NEEDED || is_refuted)) {
             record.severity = SEVERITY_NOTICE;
         }
         if (at->counts && (!is_present || precedes(&record, ret_record))) {

@@ -14,6 +14,7 @@ struct member_report {
     uint64_t member;
     bool counts; /* its member was running at the last merge */
     bool needs_clients;
+    bool is_refuted;
     struct client_sample clients;
     struct problem_record record; /* its texts follow; the start is by the member's clock */
     char texts[];

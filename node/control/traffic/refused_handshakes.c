@@ -101,10 +101,9 @@ static void report(const struct refused_host *slot, const struct route *route,
                                       .kind = "Route",
                                       .subject = route->id,
                                       .clients = &clients};
-    if (slot->accepted_ms != 0 && time_mono_ms() < slot->accepted_ms + SILENT_MS) {
-        finding.severity = SEVERITY_NOTICE;
-    }
     if (shown->fault != CERTIFICATE_FITS) {
+        finding.is_refuted =
+            slot->accepted_ms != 0 && time_mono_ms() < slot->accepted_ms + SILENT_MS;
         char *text = shown_certificate_fault(shown, name);
         findings_add(findings, &finding, "clients refuse the TLS handshake: %s", text);
         mem_free(text);
@@ -114,9 +113,10 @@ static void report(const struct refused_host *slot, const struct route *route,
         finding.kind = "Certificate";
         finding.subject = shown->cert->id;
     }
-    if (slot->chain != TLS_CHAIN_LEAF_ALONE) {
-        finding.severity = SEVERITY_NOTICE;
-    }
+    /* Only its clients can tell whether a private certificate is sound. */
+    finding.is_refuted =
+        slot->chain != TLS_CHAIN_INCOMPLETE &&
+        (slot->chain != TLS_CHAIN_LEAF_ALONE || tls_cert_was_accepted(shown->cert->tls));
     if (slot->chain != TLS_CHAIN_TRUSTED) {
         findings_add(findings, &finding,
                      "clients of %s refuse the certificate: its chain lacks an intermediate, or "

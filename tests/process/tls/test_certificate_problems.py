@@ -73,6 +73,15 @@ def test_scanners_of_a_private_site_stay_a_notice(site):
     assert await_problem(site.node, "HandshakesRefused", "default/web")["severity"] == "Notice"
 
 
+@pytest.mark.parametrize("public, severity", [(False, "Notice"), (True, "Critical")])
+def test_an_accepted_lone_certificate_is_severe_only_if_it_is_public(site, public, severity):
+    issuer = issue("unknown issuer")
+    site.apply(issue(HOST, issuer, public=public).document())
+    assert is_accepted(site, 1, issuer)
+    assert not any(is_accepted(site, source) for source in range(2, 12))
+    await_problem(site.node, "HandshakesRefused", "default/web", severity=severity)
+
+
 def test_a_certificate_for_another_name(site):
     assert explained(site)["result"].startswith("the request goes to")
     site.apply(issue("b.example.test", site.intermediate).document(), edge(certificate="web"))

@@ -11,7 +11,7 @@
 
 enum { MEMBERS = 8, HOUR_MS = 3600 * 1000 };
 
-static const char id[] = "0123456789abcdef";
+static const char the_id[] = "0123456789abcdef";
 static struct gossip_member members[MEMBERS];
 static struct problem_table table;
 
@@ -59,7 +59,7 @@ static const struct problem_record *report(uint64_t member, struct problem_findi
 {
     uint8_t value[FACT_VALUE_MAX];
     size_t len = problem_fact_pack(&finding, message, value);
-    problem_table_set(&table, NULL, member, id, value, len);
+    problem_table_set(&table, NULL, member, the_id, value, len);
     return &table.entries->record;
 }
 
@@ -87,6 +87,18 @@ static void one_client_on_all_nodes_is_one_client(void **state UNUSED)
     assert_int_equal(after_client(7, "192.0.2.3"), SEVERITY_CRITICAL);
 }
 
+static void one_member_refutes_the_clients_of_all(void **state UNUSED)
+{
+    struct problem_finding finding = failing();
+    finding.clients = &(struct client_sample){{1, 2, 3, 4, 5}, CLIENTS_NEEDED};
+    assert_int_equal(report(1, finding, "refused")->severity, SEVERITY_CRITICAL);
+    finding.is_refuted = true;
+    const struct problem_record *record = report(2, finding, "refused");
+    assert_int_equal(record->severity, SEVERITY_NOTICE);
+    problem_table_set(&table, NULL, 2, the_id, NULL, 0);
+    assert_int_equal(record->severity, SEVERITY_CRITICAL);
+}
+
 static void the_reports_of_a_dead_member_do_not_count(void **state UNUSED)
 {
     struct problem_finding mild = failing();
@@ -97,9 +109,9 @@ static void the_reports_of_a_dead_member_do_not_count(void **state UNUSED)
     members[1].state = MEMBER_DEAD;
     problem_table_merge(&table, NULL);
     assert_string_equal(record->message, "mild");
-    problem_table_set(&table, NULL, 2, id, NULL, 0);
+    problem_table_set(&table, NULL, 2, the_id, NULL, 0);
     assert_false(table.entries->is_present);
-    problem_table_set(&table, NULL, 1, id, NULL, 0);
+    problem_table_set(&table, NULL, 1, the_id, NULL, 0);
     assert_null(table.entries);
 }
 
@@ -130,6 +142,7 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, start, stop)
     const struct CMUnitTest tests[] = {
         TEST(one_client_on_all_nodes_is_one_client),
+        TEST(one_member_refutes_the_clients_of_all),
         TEST(the_reports_of_a_dead_member_do_not_count),
         TEST(a_wrong_clock_does_not_move_the_start),
         TEST(long_and_hostile_texts_fit),
