@@ -20,7 +20,8 @@ X(BackendDegraded, BackendDegraded, WARNING, PROBLEM_NEEDS_TRAFFIC,
   "List them with `skeinctl get endpoints --troubled`, and look for a common cause.")
 X(TrafficFailing, TrafficFailing, CRITICAL, PROBLEM_NEEDS_TRAFFIC,
   "At least 5% of a route's requests fail, and no other problem explains it.",
-  "Find the reason code with `skeinctl tail HOST`, and read the application's log.")
+  "Follow the message, or find the reason code with `skeinctl tail HOST` and read the "
+  "application's log.")
 X(WafBypassed, WafBypassed, WARNING, 0,
   "Requests pass uninspected, because the WAF gives no verdict.",
   "Check `skein-waf` and its Backend.")
