@@ -304,6 +304,26 @@ static void explain_refusal(const struct problem_record *record, json_t *explana
     }
 }
 
+/* Retries can hide a dead endpoint from the route's own failures. */
+static void mark_dead_endpoint(const json_t *record, const json_t *backends)
+{
+    enum problem_code code = problem_code_named(text_at(record, "code"));
+    if (code != PROBLEM_EndpointUnreachable && code != PROBLEM_EndpointHanging) {
+        return;
+    }
+    const char *address = text_at(json_object_get(record, "subject"), "name");
+    for (size_t i = 0; i < json_array_size(backends); i++) {
+        const json_t *endpoints = json_object_get(json_array_get(backends, i), "endpoints");
+        for (size_t j = 0; j < json_array_size(endpoints); j++) {
+            json_t *endpoint = json_array_get(endpoints, j);
+            if (text_at_is(endpoint, "address", address) &&
+                text_at_is(endpoint, "state", "Ready")) {
+                (void)json_object_set_new(endpoint, "state", json_string("Failing"));
+            }
+        }
+    }
+}
+
 void problems_explain(const void *self, json_t *explanation)
 {
     const struct problems *problems = self;
@@ -322,6 +342,10 @@ void problems_explain(const void *self, json_t *explanation)
     explain_subject(problems, id, kind, id, route.records);
     (void)status_any_backend(problems->control->routing, kind_by_name(kind), id, explain_backend,
                              &route);
+    for (size_t i = 0; i < json_array_size(route.records); i++) {
+        mark_dead_endpoint(json_array_get(route.records, i),
+                           json_object_get(explanation, "backends"));
+    }
     if (json_array_size(route.records) > 0) {
         (void)json_object_set(explanation, "problemRecords", route.records);
     }

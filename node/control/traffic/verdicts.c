@@ -441,12 +441,6 @@ static void explain_endpoint(const struct verdicts *verdicts, const char *backen
     if (is_worth_a_report(finding.verdict) && json_object_get(endpoint, "message") == NULL) {
         (void)json_object_set_new(endpoint, "message", json_string(message->message));
     }
-    if (steps != NULL &&
-        (finding.verdict.reason == VERDICT_CONNECT_FAILED ||
-         finding.verdict.symptom == SYMPTOM_HANGS) &&
-        text_at_is(endpoint, "state", "Ready")) {
-        (void)json_object_set_new(endpoint, "state", json_string("Failing"));
-    }
     mem_free(message->message);
     mem_free(message->node);
     mem_free(message);

@@ -25,10 +25,10 @@ def test_explain_marks_the_endpoints_that_fail(make_cluster, make_origin):
         lines = second.ctl("explain", "http://mixed.test/").stdout.splitlines()
         rows = [line.split() for line in lines if line.startswith(("default/", "shop/"))]
         assert {row[2]: row[4] for row in rows} == {good: "Ready", **dict.fromkeys([*refusing, named], "Failing")}
-        return "\n".join(lines)
+        assert all(re.search(f"r1, all .*refused.* {address}", "\n".join(lines)) for address in refusing), lines
+        return True
 
-    shown = until(marked, "another node marks the endpoints", 30, pause=0.1)
-    assert all(re.search(f"r1, all .*refused.* {address}", shown) for address in refusing)
+    until(marked, "another node marks the endpoints, and names the causes", 30, pause=0.1)
 
 
 @pytest.mark.long

@@ -62,6 +62,8 @@ def test_an_endpoint_without_a_check_is_dead_until_it_returns(shared, unique, ma
     assert last.api.metrics()['skein_problems{code="EndpointUnreachable",severity="Warning"}'] >= 1
     explained = last.api.call("POST", "/v1/explain", {"host": host}, expect=200).json()
     assert [one["id"] for one in explained["problemRecords"]] == [problem["id"]]
+    states = {one["address"]: one["state"] for one in explained["backends"][0]["endpoints"]}
+    assert states.pop(f"127.0.0.1:{port}") == "Failing" and list(states.values()) == ["Ready"]
     until(lambda: f"problem found: code=EndpointUnreachable severity=Warning kind=Endpoint id={subject}" in first.log(),
           "the log has it", 30)
 
