@@ -1136,6 +1136,8 @@ MESSAGE(virtual_address_spec,
     FIELD(quorum, ADVANCED, "0.1", "Whether a takeover needs a majority of members. Default: `None` with two members, otherwise `Majority`.")
     FIELD(mode, ADVANCED, "0.3", "One node holds the address, every ready node does, or one holds it and shares its connections with the others. Default: `Failover`.")
     FIELD(detection_time, ADVANCED, "0.3", "How long the holder may be silent before a standby has taken over. Not for `mode: Anycast`. Default: about 400ms. Range: 100ms to 30s.", .range_max = 30000, .range_min = 100)
+    FIELD(spread_by, ADVANCED, "0.6", "With `mode: Shared`, whether the connections of one client go to several nodes or to one. Default: `Connection`.")
+    FIELD(multipath, ADVANCED, "0.6", "With `mode: Shared`, a router sends packets to all nodes. A node has the address on `lo` only while its routing daemon should announce it. Default: false.")
 )
 MESSAGE(virtual_address_node,
     FIELD(node, ADVANCED, "0.1", "The name of the node.")
@@ -1144,6 +1146,7 @@ MESSAGE(virtual_address_node,
     FIELD(problem, ADVANCED, "0.1", "What is wrong, and what to do.")
     FIELD(command, ADVANCED, "0.3", "The result of the node's last command for this address.")
     FIELD(share, ADVANCED, "0.5", "With `mode: Shared`, the percentage of new connections that the node gets.")
+    FIELD(announced, ADVANCED, "0.6", "With `multipath`, whether the node has the address on `lo` for its routing daemon to announce.")
 )
 MESSAGE(virtual_address_status,
     FIELD(owner, ADVANCED, "0.1", "The node that holds the address.")
@@ -1593,6 +1596,8 @@ FEATURE("0.5.0", "UdpRoute", "to.headers.response.secretValue", NULL, NULL)
 FEATURE("0.5.0", "VirtualAddress", "mode", "Shared", NULL)
 FEATURE("0.6.0", "Backend", "sendContinue", NULL, "*")
 FEATURE("0.6.0", "Settings", "alerts", NULL, "*")
+FEATURE("0.6.0", "VirtualAddress", "multipath", NULL, NULL)
+FEATURE("0.6.0", "VirtualAddress", "spreadBy", NULL, "Connection")
 #undef FEATURE
 #endif
 

@@ -144,6 +144,19 @@ static void check_detection_time(struct faults *faults, const Skein__VirtualAddr
     }
 }
 
+static void check_sharing(struct faults *faults, const Skein__VirtualAddressSpec *spec)
+{
+    if (spec->mode == SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Shared) {
+        return;
+    }
+    if (spec->spread_by != SKEIN__VIRTUAL_ADDRESS_SPEC__SPREAD_BY__Connection) {
+        fault_field(faults, "spreadBy", "needs mode: Shared");
+    }
+    if (spec->multipath) {
+        fault_field(faults, "multipath", "needs mode: Shared");
+    }
+}
+
 static void check_anycast(struct faults *faults, const Skein__VirtualAddressSpec *spec)
 {
     const char *prefix = spec->address != NULL ? strchr(spec->address, '/') : NULL;
@@ -195,5 +208,6 @@ void validate_virtual_address(const ProtobufCMessage *message, struct faults *fa
     selector_check(faults, "nodeSelector", spec->node_selector);
     selector_check(faults, "prefer", spec->prefer);
     check_detection_time(faults, spec);
+    check_sharing(faults, spec);
     faults_leave(faults, mark);
 }

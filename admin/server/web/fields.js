@@ -20,5 +20,5 @@ export const SPEC_ORDER = {
   Settings: ["dotSegments", "mergeSlashes", "retries", "balance", "healthCheck", "tls", "hsts", "requiredHsts", "acme", "clusterCa", "trustedProxies", "admission", "endpointPolicy", "denyFrom", "forwarded", "headers", "uniqueId", "headerNameCase", "compression", "timeouts", "limits", "namespaceQuota", "errorPages", "cache", "accessLog", "captures", "tracing", "alerts", "emptyRequests", "closedClient", "encryptForwarding", "blockCrashingRoutes", "forgetDeadMembersAfter"],
   Shard: ["routeSelector", "namespaceSelector", "nodeSelector", "owners", "domain", "mode", "description"],
   Node: ["labels", "drain"],
-  VirtualAddress: ["address", "interface", "shard", "nodeSelector", "prefer", "quorum", "mode", "detectionTime"],
+  VirtualAddress: ["address", "interface", "shard", "nodeSelector", "prefer", "quorum", "mode", "detectionTime", "spreadBy", "multipath"],
 };
