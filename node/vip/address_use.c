@@ -96,21 +96,15 @@ static int list_sockets(const struct addr *address, sa_family_t family, struct l
     return rc;
 }
 
-static void note_flows(void *arg, uint32_t bucket)
+static void note_flows(void *arg, const struct nft_element *element)
 {
     bool *used = arg;
-    used[bucket % STEER_BUCKETS] = true;
+    used[element->key[0] % STEER_BUCKETS] = true;
 }
 
 static int list_flows(const struct addr *address, bool *used)
 {
-    /* It stays open: closing it can block the heartbeat thread's commits for an RCU grace period.
-     */
-    static _Thread_local int fd = -1;
-    if (fd < 0) {
-        fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
-    }
-    int rc = nft_each_key(fd, address, STEER_UDP_BUCKETS, note_flows, used);
+    int rc = nft_each_element(nft_reader(), address, STEER_UDP_BUCKETS, note_flows, used);
     return rc == RC_NOT_FOUND ? RC_OK : rc;
 }
 

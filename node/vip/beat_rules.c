@@ -145,7 +145,7 @@ void beat_rules_probe(struct beat_thread *thread, const struct beat_place *place
     if (targets == 0) {
         return;
     }
-    if (steer_probe(&thread->steers, &layout.plan, targets, verdicts, NULL) != RC_OK) {
+    if (steer_probe(&thread->steers, &layout.plan, targets, 0, verdicts, NULL) != RC_OK) {
         share_probes_missed(share, thread->now_ms);
         return;
     }

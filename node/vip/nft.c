@@ -7,15 +7,18 @@
 #include "node/vip/netlink_parse.h"
 
 #include <errno.h>
+#include <libnftnl/object.h>
 #include <libnftnl/rule.h>
 #include <libnftnl/set.h>
 #include <libnftnl/udata.h>
+#include <net/if.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
 
 enum {
     MESSAGE_BYTES_MAX = 32 << 10,    /* the elements of a map need half of it */
-    TRANSACTION_BYTES_MAX = 1 << 20, /* the largest plan needs half of it */
+    TRANSACTION_BYTES_MAX = 2 << 20, /* the largest plan needs half of it */
     ANSWER_BYTES = 8192,
     KEY_INTEGER = 4,
 };
@@ -115,9 +118,20 @@ int nft_commit(struct nft *nft, int fd, struct err_info *err)
     int error = sent ? read_answers(fd) : errno;
     buf_deinit(&nft->messages);
     if (error == ENOENT) {
-        return err_set(err, RC_IO, "nf_tables: the kernel lacks dup, hash, socket or tproxy");
+        return err_set(err, RC_IO,
+                       "nf_tables: the kernel lacks counter, dup, hash, limit, notrack, objref, "
+                       "socket or tproxy");
     }
     return error == 0 ? RC_OK : err_set(err, RC_IO, "nf_tables: %s", strerror(error));
+}
+
+void nft_use_interface(struct nft *nft, int fd, int ifindex)
+{
+    struct ifreq request = {.ifr_ifindex = ifindex};
+    ASSERT(nft->interface_count < NFT_INTERFACES_MAX);
+    if (ioctl(fd, SIOCGIFNAME, &request) == 0) {
+        memcpy(nft->interfaces[nft->interface_count++], request.ifr_name, strlen(request.ifr_name));
+    }
 }
 
 void nft_delete_table(struct nft *nft)
@@ -252,18 +266,43 @@ void nft_fill_map(struct nft *nft, const char *name, const struct nft_verdict *v
     nftnl_set_free(map);
 }
 
-struct key_visitor {
-    void (*visit)(void *arg, uint32_t key);
+void nft_counter(struct nft *nft, const char *name)
+{
+    struct nlmsghdr *message = begin_object(nft, NFT_MSG_NEWOBJ, NLM_F_CREATE);
+    mnl_attr_put_strz(message, NFTA_OBJ_NAME, name);
+    mnl_attr_put_u32(message, NFTA_OBJ_TYPE, htonl(NFT_OBJECT_COUNTER));
+    mnl_attr_nest_end(message, mnl_attr_nest_start(message, NFTA_OBJ_DATA));
+    end_message(nft, message);
+}
+
+/* ---- reading ---- */
+
+int nft_reader(void)
+{
+    /* Closing it could block the heartbeat thread's commits for an RCU grace period. */
+    static _Thread_local int fd = -1;
+    if (fd < 0) {
+        fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
+    }
+    return fd;
+}
+
+struct element_visitor {
+    void (*visit)(void *arg, const struct nft_element *element);
     void *arg;
 };
 
 static int visit_element(struct nftnl_set_elem *element, void *arg)
 {
-    const struct key_visitor *visitor = arg;
+    const struct element_visitor *visitor = arg;
     uint32_t len = 0;
-    const uint32_t *key = nftnl_set_elem_get(element, NFTNL_SET_ELEM_KEY, &len);
-    if (key != NULL && len == sizeof(*key)) {
-        visitor->visit(visitor->arg, *key);
+    struct nft_element found = {.key = nftnl_set_elem_get(element, NFTNL_SET_ELEM_KEY, &len)};
+    found.words = len / sizeof(*found.key);
+    if (nftnl_set_elem_is_set(element, NFTNL_SET_ELEM_EXPIRATION)) {
+        found.left_ms = nftnl_set_elem_get_u64(element, NFTNL_SET_ELEM_EXPIRATION);
+    }
+    if (found.key != NULL && found.words > 0) {
+        visitor->visit(visitor->arg, &found);
     }
     return 0;
 }
@@ -279,14 +318,39 @@ static bool visit_elements(void *arg, const struct nlmsghdr *message)
     return true;
 }
 
-int nft_each_key(int fd, const struct addr *address, const char *set,
-                 void (*visit)(void *arg, uint32_t key), void *arg)
+int nft_each_element(int fd, const struct addr *address, const char *set,
+                     void (*visit)(void *arg, const struct nft_element *element), void *arg)
 {
     struct nft nft;
     init(&nft, address);
     struct nlmsghdr *request = begin_object(&nft, NFT_MSG_GETSETELEM, NLM_F_DUMP);
     mnl_attr_put_strz(request, NFTA_SET_ELEM_LIST_SET, set);
-    int rc = netlink_dump(fd, request, visit_elements, &(struct key_visitor){visit, arg});
+    int rc = netlink_dump(fd, request, visit_elements, &(struct element_visitor){visit, arg});
+    buf_deinit(&nft.messages);
+    return rc;
+}
+
+static bool add_counter(void *arg, const struct nlmsghdr *message)
+{
+    struct nft_count *sum = arg;
+    struct nftnl_obj *counter = nftnl_obj_alloc();
+    ASSERT(counter != NULL);
+    if (nftnl_obj_nlmsg_parse(message, counter) >= 0) {
+        sum->packets += nftnl_obj_get_u64(counter, NFTNL_OBJ_CTR_PKTS);
+        sum->bytes += nftnl_obj_get_u64(counter, NFTNL_OBJ_CTR_BYTES);
+    }
+    nftnl_obj_free(counter);
+    return true;
+}
+
+int nft_read_counters(int fd, const struct addr *address, struct nft_count *ret_count)
+{
+    struct nft nft;
+    init(&nft, address);
+    struct nlmsghdr *request = begin_object(&nft, NFT_MSG_GETOBJ, NLM_F_DUMP);
+    mnl_attr_put_u32(request, NFTA_OBJ_TYPE, htonl(NFT_OBJECT_COUNTER));
+    *ret_count = (struct nft_count){0};
+    int rc = netlink_dump(fd, request, add_counter, ret_count);
     buf_deinit(&nft.messages);
     return rc;
 }

@@ -18,7 +18,7 @@
 enum { NFT_KEY_IPV4 = 7, NFT_KEY_IPV6 = 8, NFT_KEY_PORT = 13, NFT_KEY_NUMBER = 19 };
 enum { NFT_KEY_BITS = 6 };
 
-enum { NFT_MAP_MAX = 256 };
+enum { NFT_MAP_MAX = 256, NFT_INTERFACES_MAX = 4, NFT_INTERFACE_NAME_MAX = 16 };
 
 struct nft_verdict {
     int code;
@@ -33,12 +33,17 @@ struct nft {
     struct buf messages;
     struct nftnl_rule *rule; /* unfinished, or NULL */
     uint32_t loaded_words;
+    char interfaces[NFT_INTERFACES_MAX][NFT_INTERFACE_NAME_MAX];
+    size_t interface_count;
 };
 
 /* Begins a transaction for the table of a virtual address, and creates the table if necessary. */
 void nft_begin(struct nft *ret_nft, const struct addr *address);
 /* Applies all of it or nothing, and frees it. fd is the netlink socket that owns the table. */
 int nft_commit(struct nft *nft, int fd, struct err_info *err);
+
+/* Looks up the name through the socket, and does nothing if the interface does not exist. */
+void nft_use_interface(struct nft *nft, int fd, int ifindex);
 
 void nft_delete_table(struct nft *nft);
 void nft_delete_rules(struct nft *nft);
@@ -56,9 +61,30 @@ void nft_flush_set(struct nft *nft, const char *name);
 void nft_fill_map(struct nft *nft, const char *name, const struct nft_verdict *verdicts,
                   uint32_t count);
 
-/* Visits the keys of a set of NFT_KEY_NUMBER. RC_NOT_FOUND: no such set. RC_IO. */
-int nft_each_key(int fd, const struct addr *address, const char *set,
-                 void (*visit)(void *arg, uint32_t key), void *arg);
+/* A counter that keeps its value when the rules are replaced. */
+void nft_counter(struct nft *nft, const char *name);
+
+/* ---- reading, which returns RC_NOT_FOUND for a missing object, or RC_IO ---- */
+
+struct nft_element {
+    const uint32_t *key; /* each part of a concatenation begins a word */
+    size_t words;
+    uint64_t left_ms; /* until it expires */
+};
+
+int nft_each_element(int fd, const struct addr *address, const char *set,
+                     void (*visit)(void *arg, const struct nft_element *element), void *arg);
+
+struct nft_count {
+    uint64_t packets;
+    uint64_t bytes;
+};
+
+/* The sum of the table's counters. */
+int nft_read_counters(int fd, const struct addr *address, struct nft_count *ret_count);
+
+/* The calling thread's socket for reading tables that it does not own. */
+int nft_reader(void);
 
 /* ---- rules ---- */
 
@@ -81,13 +107,20 @@ void nft_match_set(struct nft *nft, const char *set);
 
 /* These load their own values. */
 void nft_match_protocol(struct nft *nft, uint8_t protocol);
-void nft_match_interface(struct nft *nft, enum nft_cmp_ops op, int ifindex);
+void nft_match_other_interface(struct nft *nft); /* than those of nft_use_interface */
 void nft_match_hop_limit(struct nft *nft, enum nft_range_ops op, uint8_t min, uint8_t max);
 void nft_match_syn(struct nft *nft);
+/* NFT_CMP_EQ matches TCP with none of the flags, and NFT_CMP_NEQ with any. */
+void nft_match_tcp_flags(struct nft *nft, enum nft_cmp_ops op, uint8_t flags);
+void nft_limit_rate(struct nft *nft, uint32_t per_second);
+void nft_count(struct nft *nft, const char *counter);
+void nft_untrack(struct nft *nft);
 void nft_set_hop_limit(struct nft *nft, uint8_t limit);
 void nft_tproxy(struct nft *nft, const struct addr *listener);
 
 void nft_update_set(struct nft *nft, const char *set, uint64_t timeout_ms);
+/* Leaves the timeout of an existing element alone. */
+void nft_add_to_set(struct nft *nft, const char *set, uint64_t timeout_ms);
 /* Sends a copy to the loaded address, with one hop less. With ifindex 0, the routes decide. */
 void nft_dup(struct nft *nft, int ifindex);
 /* The loaded number selects the verdict. */

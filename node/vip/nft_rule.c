@@ -1,5 +1,8 @@
 /*
  * The expressions of nf_tables rules. Every value begins in the first register.
+ *
+ * nft(8) prints an interface's index as its name, and refuses to load such a rule while the
+ * interface is missing, as at boot. No expression therefore has an index as a plain value.
  */
 #include "node/vip/nft.h"
 
@@ -103,16 +106,34 @@ void nft_load_socket(struct nft *nft, enum nft_socket_keys key)
     nftnl_expr_set_u32(expr, NFTNL_EXPR_SOCKET_DREG, produce(nft, 1));
 }
 
-void nft_hash(struct nft *nft, uint32_t seed, uint32_t modulus, uint32_t offset)
+/* Replaces what is loaded from that word on, and returns the register. */
+static uint32_t hash_from(struct nft *nft, uint32_t word, uint32_t seed, uint32_t modulus,
+                          uint32_t offset)
 {
     struct nftnl_expr *expr = add(nft, "hash");
     nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_TYPE, NFT_HASH_JENKINS);
-    nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_LEN, 4 * nft->loaded_words);
-    nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_SREG, consume(nft));
-    nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_DREG, produce(nft, 4));
+    nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_LEN, 4 * (nft->loaded_words - word));
+    nft->loaded_words = word;
+    uint32_t reg = produce(nft, 4);
+    nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_SREG, reg);
+    nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_DREG, reg);
     nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_SEED, seed);
     nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_MODULUS, modulus);
     nftnl_expr_set_u32(expr, NFTNL_EXPR_HASH_OFFSET, offset);
+    return reg;
+}
+
+void nft_hash(struct nft *nft, uint32_t seed, uint32_t modulus, uint32_t offset)
+{
+    hash_from(nft, 0, seed, modulus, offset);
+}
+
+/* A hash modulo 1 is always its offset. Returns the register. */
+static uint32_t load_ifindex(struct nft *nft, int ifindex)
+{
+    uint32_t word = nft->loaded_words;
+    nft_load_source(nft);
+    return hash_from(nft, word, 0, 1, (uint32_t)ifindex);
 }
 
 /* ---- matches ---- */
@@ -157,10 +178,12 @@ void nft_match_protocol(struct nft *nft, uint8_t protocol)
     nft_compare(nft, NFT_CMP_EQ, protocol, 1);
 }
 
-void nft_match_interface(struct nft *nft, enum nft_cmp_ops op, int ifindex)
+void nft_match_other_interface(struct nft *nft)
 {
-    load_meta(nft, NFT_META_IIF);
-    compare_bytes(nft, op, &ifindex, sizeof(ifindex));
+    for (size_t i = 0; i < nft->interface_count; i++) {
+        load_meta(nft, NFT_META_IIFNAME);
+        compare_bytes(nft, NFT_CMP_NEQ, nft->interfaces[i], sizeof(nft->interfaces[i]));
+    }
 }
 
 void nft_match_hop_limit(struct nft *nft, enum nft_range_ops op, uint8_t min, uint8_t max)
@@ -179,19 +202,45 @@ void nft_match_hop_limit(struct nft *nft, enum nft_range_ops op, uint8_t min, ui
 
 void nft_match_syn(struct nft *nft)
 {
-    static const uint8_t syn = TH_SYN, none = 0;
+    nft_match_tcp_flags(nft, NFT_CMP_NEQ, TH_SYN);
+}
+
+void nft_match_tcp_flags(struct nft *nft, enum nft_cmp_ops op, uint8_t flags)
+{
+    static const uint8_t none = 0;
     nft_match_protocol(nft, IPPROTO_TCP);
     nft_load_transport(nft, offsetof(struct tcphdr, th_flags), 1);
     struct nftnl_expr *expr = add(nft, "bitwise");
     nftnl_expr_set_u32(expr, NFTNL_EXPR_BITWISE_SREG, consume(nft));
     nftnl_expr_set_u32(expr, NFTNL_EXPR_BITWISE_DREG, produce(nft, 1));
     nftnl_expr_set_u32(expr, NFTNL_EXPR_BITWISE_LEN, 1);
-    nftnl_expr_set(expr, NFTNL_EXPR_BITWISE_MASK, &syn, 1);
+    nftnl_expr_set(expr, NFTNL_EXPR_BITWISE_MASK, &flags, 1);
     nftnl_expr_set(expr, NFTNL_EXPR_BITWISE_XOR, &none, 1);
-    nft_compare(nft, NFT_CMP_NEQ, 0, 1);
+    nft_compare(nft, op, 0, 1);
+}
+
+void nft_limit_rate(struct nft *nft, uint32_t per_second)
+{
+    struct nftnl_expr *expr = add(nft, "limit");
+    nftnl_expr_set_u64(expr, NFTNL_EXPR_LIMIT_RATE, per_second);
+    nftnl_expr_set_u64(expr, NFTNL_EXPR_LIMIT_UNIT, 1);
+    nftnl_expr_set_u32(expr, NFTNL_EXPR_LIMIT_BURST, per_second / 2);
+    nftnl_expr_set_u32(expr, NFTNL_EXPR_LIMIT_TYPE, NFT_LIMIT_PKTS);
 }
 
 /* ---- actions ---- */
+
+void nft_count(struct nft *nft, const char *counter)
+{
+    struct nftnl_expr *expr = add(nft, "objref");
+    nftnl_expr_set_u32(expr, NFTNL_EXPR_OBJREF_IMM_TYPE, NFT_OBJECT_COUNTER);
+    nftnl_expr_set_str(expr, NFTNL_EXPR_OBJREF_IMM_NAME, counter);
+}
+
+void nft_untrack(struct nft *nft)
+{
+    add(nft, "notrack");
+}
 
 void nft_set_hop_limit(struct nft *nft, uint8_t limit)
 {
@@ -215,18 +264,29 @@ void nft_tproxy(struct nft *nft, const struct addr *listener)
     nftnl_expr_set_u32(expr, NFTNL_EXPR_TPROXY_REG_PORT, port_register);
 }
 
-void nft_update_set(struct nft *nft, const char *set, uint64_t timeout_ms)
+static void change_set(struct nft *nft, enum nft_dynset_ops op, const char *set,
+                       uint64_t timeout_ms)
 {
     struct nftnl_expr *expr = add(nft, "dynset");
     nftnl_expr_set_u32(expr, NFTNL_EXPR_DYNSET_SREG_KEY, consume(nft));
-    nftnl_expr_set_u32(expr, NFTNL_EXPR_DYNSET_OP, NFT_DYNSET_OP_UPDATE);
+    nftnl_expr_set_u32(expr, NFTNL_EXPR_DYNSET_OP, op);
     nftnl_expr_set_u64(expr, NFTNL_EXPR_DYNSET_TIMEOUT, timeout_ms);
     nftnl_expr_set_str(expr, NFTNL_EXPR_DYNSET_SET_NAME, set);
 }
 
+void nft_update_set(struct nft *nft, const char *set, uint64_t timeout_ms)
+{
+    change_set(nft, NFT_DYNSET_OP_UPDATE, set, timeout_ms);
+}
+
+void nft_add_to_set(struct nft *nft, const char *set, uint64_t timeout_ms)
+{
+    change_set(nft, NFT_DYNSET_OP_ADD, set, timeout_ms);
+}
+
 void nft_dup(struct nft *nft, int ifindex)
 {
-    uint32_t device_register = ifindex != 0 ? load_value(nft, &ifindex, sizeof(ifindex)) : 0;
+    uint32_t device_register = ifindex != 0 ? load_ifindex(nft, ifindex) : 0;
     struct nftnl_expr *expr = add(nft, "dup");
     nftnl_expr_set_u32(expr, NFTNL_EXPR_DUP_SREG_ADDR, consume(nft));
     if (ifindex != 0) {

@@ -91,6 +91,7 @@ static uint64_t digest_of(const struct steer_plan *plan)
     const uint64_t head[] = {(uint64_t)plan->ifindex, plan->spread.seed, plan->spread.port_count,
                              plan->node_count,        plan->self,        plan->udp_routes.count};
     uint64_t digest = hash_sip64(0, 0, head, sizeof(head));
+    digest = hash_sip64(digest, plan->spread.is_by_client, plan->siblings, sizeof(plan->siblings));
     for (size_t i = 0; i < plan->spread.port_count; i++) {
         digest = mix_port(digest, plan->spread.ports[i]);
     }
@@ -102,7 +103,7 @@ static uint64_t digest_of(const struct steer_plan *plan)
     for (size_t i = 0; i < plan->node_count; i++) {
         const struct steer_node *node = &plan->nodes[i];
         const struct cidr ip = cidr_of_addr(&node->addr);
-        digest = hash_sip64(digest, (uint64_t)node->ifindex << 2 | node->role, ip.addr, ip.len);
+        digest = hash_sip64(digest, (uint64_t)node->ifindex << 8 | node->role, ip.addr, ip.len);
     }
     for (size_t i = 0; i <= STEER_REST; i++) {
         const struct steer_bucket *bucket = &plan->buckets[i];
@@ -143,6 +144,10 @@ int steer_apply(struct steers *steers, const struct steer_plan *plan, struct err
     struct nft nft;
     nft_begin(&nft, &plan->address);
     nft_delete_rules(&nft);
+    nft_use_interface(&nft, steers->fds[STEER_FD_NETLINK], plan->ifindex);
+    for (size_t i = 0; i < STEER_SIBLINGS_MAX && plan->siblings[i] != 0; i++) {
+        nft_use_interface(&nft, steers->fds[STEER_FD_NETLINK], plan->siblings[i]);
+    }
     unsigned commits = at < steers->count ? steers->list[at].commits : 0;
     steer_add_rules(&nft, plan, &marker, steers->probe_secret, commits);
     rc = nft_commit(&nft, steers->fds[STEER_FD_NETLINK], err);

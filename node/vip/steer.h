@@ -23,6 +23,7 @@ enum {
     STEER_BUCKETS = 256,
     STEER_REST = STEER_BUCKETS, /* one more bucket, for TCP on the ports that are not spread */
     STEER_FDS = 3,
+    STEER_SIBLINGS_MAX = 3,
     STEER_FLOW_IDLE_MS = 30000,
     STEER_FLOW_GROUPS = 16,
 };
@@ -42,6 +43,7 @@ static inline bool steer_port_covers(struct steer_port whole, struct steer_port 
 /* Decides the bucket of a packet. Without ports, only STEER_REST is used. */
 struct steer_spread {
     uint32_t seed;
+    bool is_by_client; /* the hash leaves out the client's port */
     uint32_t port_count;
     struct steer_port ports[STEER_PORTS_MAX];
 };
@@ -56,11 +58,14 @@ struct steer_udp_routes {
     } list[STEER_PORTS_MAX];
 };
 
-/* Whether a node passes packets on. Those that do not must come last. */
+/* Whether a node passes packets on. Dead ends must come last. */
 enum steer_role {
     STEER_PASSES = 0,
     STEER_DEAD_END,    /* it has no rules, or outdated ones */
     STEER_OLD_RELEASE, /* a dead end that is known to run release 0.4 */
+    /* Its plan may be outdated. All keepers of its buckets get copies of TCP, and none resets. */
+    STEER_SILENT,
+    STEER_ABSENT, /* the same, but it has lost its UDP flows */
 };
 
 struct steer_node {
@@ -77,6 +82,7 @@ struct steer_bucket {
 struct steer_plan {
     struct addr address;
     int ifindex; /* only connections that arrive on this interface are spread */
+    int siblings[STEER_SIBLINGS_MAX]; /* further interfaces on its segment, or 0 */
     struct steer_spread spread;
     struct steer_udp_routes udp_routes;
     struct steer_node nodes[STEER_NODES_MAX]; /* in an order on which all nodes agree */

@@ -14,7 +14,7 @@ static uint32_t rotate(uint32_t value, unsigned bits)
     return value << bits | value >> (32 - bits);
 }
 
-/* For two or five words. */
+/* For one, two, four or five words. */
 static uint32_t jhash(const uint32_t *words, uint32_t count, uint32_t seed)
 {
     static const uint8_t mix_bits[] = {4, 6, 8, 16, 19, 4};
@@ -28,8 +28,9 @@ static uint32_t jhash(const uint32_t *words, uint32_t count, uint32_t seed)
         state[i % 3] = (state[i % 3] - *previous) ^ rotate(*previous, mix_bits[i]);
         *previous += state[(i + 1) % 3];
     }
-    state[0] += le32toh(words[count - 2]);
-    state[1] += le32toh(words[count - 1]);
+    for (size_t i = count / 3 * 3UL; i < count; i++) {
+        state[i % 3] += le32toh(words[i]);
+    }
     for (size_t i = 0; i < ARRAY_LEN(final_bits); i++) {
         uint32_t previous = state[(i + 1) % 3];
         state[(i + 2) % 3] = (state[(i + 2) % 3] ^ previous) - rotate(previous, final_bits[i]);
@@ -44,9 +45,11 @@ size_t steer_bucket_of(const struct steer_spread *spread, const struct addr *cli
         if (steer_port_covers(spread->ports[i], port)) {
             const struct cidr ip = cidr_of_addr(client);
             uint32_t words[5] = {0};
-            uint32_t count = ip.len == 4 ? 2 : 5;
+            uint32_t count = ip.len / 4U;
             memcpy(words, ip.addr, ip.len);
-            put_be16(&words[count - 1], addr_port(client));
+            if (!spread->is_by_client) {
+                put_be16(&words[count++], addr_port(client));
+            }
             return (size_t)((uint64_t)jhash(words, count, spread->seed) * STEER_BUCKETS >> 32);
         }
     }

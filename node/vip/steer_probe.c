@@ -20,9 +20,11 @@
 #include "node/vip/steer_int.h"
 
 #include <errno.h>
+#include <net/if.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 enum {
@@ -32,18 +34,22 @@ enum {
     SOURCE_PORT_MIN = 61440, /* above the ephemeral ports */
     TOKEN_AT = 8,            /* the acknowledgment number, or the data of a datagram */
     ECHO_ADDRESSES_AT = sizeof(struct tcphdr), /* the prober's, then the target's */
-    PACKET_BYTES_MAX = 96,
     ANSWERS_MAX = 4 * STEER_NODES_MAX * STEER_PORTS_MAX,
 };
 
 enum answer { ANSWER_ECHO, ANSWER_ARRIVED, ANSWER_REPLY };
 
+struct recorded_answer {
+    uint32_t token;
+    uint32_t age_ms;
+};
+
 struct round {
     const struct steer_plan *plan;
     uint16_t secret;
     int fd;
-    uint32_t *tokens; /* of the recorded answers, sorted */
-    size_t token_count;
+    struct recorded_answer *answers; /* sorted by token */
+    size_t answer_count;
 };
 
 static uint32_t token_of(const struct round *round, size_t node, enum answer answer,
@@ -128,10 +134,8 @@ static void select_port_probes(struct nft *nft, const struct steer_plan *plan, c
 
 static void add_mirror_chains(struct nft *nft, const struct steer_plan *plan)
 {
-    nft_base_chain(nft, "after_firewall", NF_INET_LOCAL_IN, INT32_MAX - 1);
-    nft_chain(nft, "arrived");
+    steer_add_link_chain(nft, "arrived");
     hops_rule(nft, "after_firewall", HOPS_SENT, HOPS_SENT);
-    nft_match_interface(nft, NFT_CMP_EQ, plan->ifindex);
     nft_load_destination(nft);
     nft_match_ip(nft, &plan->address);
     nft_verdict(nft, NFT_GOTO, "arrived");
@@ -151,7 +155,7 @@ void steer_add_probe_rules(struct nft *nft, const struct steer_plan *plan, uint1
     add_echo_chain(nft, plan, secret);
     add_mirror_chains(nft, plan);
 
-    nft_chain(nft, "probe");
+    steer_add_link_chain(nft, "probe");
     hops_rule(nft, "probe", HOPS_ECHOED, HOPS_SENT);
     nft_load_source(nft);
     nft_match_ip(nft, &source);
@@ -165,23 +169,36 @@ void steer_add_probe_rules(struct nft *nft, const struct steer_plan *plan, uint1
     nft_verdict(nft, NF_DROP, NULL);
 
     hops_rule(nft, "address", HOPS_MIRRORED, HOPS_SENT);
-    nft_match_interface(nft, NFT_CMP_EQ, plan->ifindex);
     nft_verdict(nft, NFT_JUMP, "probe");
+    steer_add_link_chain(nft, "probe_reply");
     nft_rule(nft, "in");
     nft_load_source(nft);
     nft_match_ip(nft, &plan->address);
-    nft_match_interface(nft, NFT_CMP_EQ, plan->ifindex);
+    nft_verdict(nft, NFT_GOTO, "probe_reply");
+    nft_rule(nft, "probe_reply");
     nft_match_syn(nft);
     record_answer(nft, secret, true);
+
+    /* Probes meet the firewall as passed packets do, and need no room in the conntrack table. */
+    nft_base_chain(nft, "out", NF_INET_LOCAL_OUT, STEER_PRIORITY);
+    nft_rule(nft, "out");
+    nft_load_destination(nft);
+    nft_match_ip(nft, &plan->address);
+    nft_match_hop_limit(nft, NFT_RANGE_EQ, STAGE_RETURNED, HOPS_SENT);
+    nft_load_transport(nft, 0, 2);
+    nft_compare(nft, NFT_CMP_EQ, SOURCE_PORT_MIN | secret, 2);
+    nft_untrack(nft);
 }
 
 /* ---- sending ---- */
 
 struct probe {
     struct steer_port port;
-    enum answer answer;
+    bool is_echo;
     uint8_t tcp_flags;
     uint8_t hops;
+    uint32_t token;
+    size_t padded_len; /* of the packet; 0: no padding */
 };
 
 /* Returns the length. */
@@ -190,7 +207,7 @@ static size_t put_transport(uint8_t *out, const struct round *round, size_t node
 {
     put_be16(out, SOURCE_PORT_MIN | round->secret);
     put_be16(out + 2, probe->port.number);
-    put_be32(out + TOKEN_AT, token_of(round, node, probe->answer, probe->port));
+    put_be32(out + TOKEN_AT, probe->token);
     if (probe->port.protocol == IPPROTO_UDP) {
         put_be16(out + 4, TOKEN_AT + 4);
         return TOKEN_AT + 4;
@@ -200,7 +217,7 @@ static size_t put_transport(uint8_t *out, const struct round *round, size_t node
     out[12] = sizeof(struct tcphdr) / 4 << 4;
     out[13] = probe->tcp_flags;
     put_be16(out + 14, UINT16_MAX); /* the window */
-    if (probe->answer != ANSWER_ECHO) {
+    if (!probe->is_echo) {
         return sizeof(struct tcphdr);
     }
     const struct cidr self = cidr_of_addr(&round->plan->nodes[round->plan->self].addr);
@@ -210,16 +227,17 @@ static size_t put_transport(uint8_t *out, const struct round *round, size_t node
     return (size_t)ECHO_ADDRESSES_AT + self.len + other.len;
 }
 
-static void send_probe(const struct round *round, size_t node, struct probe probe)
+/* Returns false if this machine's firewall drops it. Other failures show as a missing answer. */
+static bool send_probe(const struct round *round, size_t node, struct probe probe)
 {
     const struct steer_plan *plan = round->plan;
     const struct ip_header *ip = ip_header_of(plan->address.sa.sa_family);
-    const struct addr source =
-        probe.answer == ANSWER_ECHO ? echo_source(plan) : plan->nodes[plan->self].addr;
+    const struct addr source = probe.is_echo ? echo_source(plan) : plan->nodes[plan->self].addr;
     const struct cidr from = cidr_of_addr(&source), to = cidr_of_addr(&plan->address);
     struct addr next_hop = plan->nodes[node].addr;
-    uint8_t packet[PACKET_BYTES_MAX] = {0};
+    uint8_t packet[STEER_ECHO_BYTES_MAX] = {0};
     size_t len = put_transport(packet + ip->len, round, node, &probe);
+    len = MAX(ip->len + len, MIN(probe.padded_len / 2 * 2, sizeof(packet))) - ip->len;
     if (plan->address.sa.sa_family == AF_INET) {
         packet[0] = 0x45; /* the kernel adds the length and the header's checksum */
     } else {
@@ -235,56 +253,35 @@ static void send_probe(const struct round *round, size_t node, struct probe prob
     put_be16(packet + ip->len + (probe.port.protocol == IPPROTO_UDP ? 6 : 16),
              checksum != 0 ? checksum : UINT16_MAX);
     addr_set_port(&next_hop, 0);
-    /* A failure shows as a missing answer. */
-    (void)sendto(round->fd, packet, ip->len + len, 0, &next_hop.sa, addr_len(&next_hop));
+    return sendto(round->fd, packet, ip->len + len, 0, &next_hop.sa, addr_len(&next_hop)) >= 0 ||
+           errno != EPERM;
 }
 
-static void probe_node(const struct round *round, size_t node, bool has_echo)
+static bool send_echo(const struct round *round, size_t node, uint32_t token, size_t padded_len)
 {
-    const struct steer_spread *spread = &round->plan->spread;
-    const struct steer_port first = {spread->ports[0].number, IPPROTO_TCP, 0};
-    send_probe(round, node, (struct probe){first, ANSWER_ECHO, TH_RST, HOPS_SENT});
-    /* A node without rules would take a datagram for a client's. */
-    for (size_t i = 0; has_echo && i < spread->port_count; i++) {
-        const struct steer_port port = spread->ports[i];
-        if (port.protocol == IPPROTO_UDP) {
-            send_probe(round, node, (struct probe){port, ANSWER_ARRIVED, 0, HOPS_SENT});
-        } else {
-            send_probe(round, node, (struct probe){port, ANSWER_ARRIVED, TH_SYN, HOPS_SENT});
-            send_probe(round, node, (struct probe){port, ANSWER_ARRIVED, TH_RST, STAGE_RETURNED});
-        }
-    }
+    const struct steer_port first = {round->plan->spread.ports[0].number, IPPROTO_TCP, 0};
+    return send_probe(round, node,
+                      (struct probe){first, true, TH_RST, HOPS_SENT, token, padded_len});
 }
 
-static int probe_nodes(struct round *round, uint32_t targets, const struct steer_verdict *verdicts,
-                       struct err_info *err)
+static void probe_port(const struct round *round, size_t node, struct steer_port port)
 {
-    const struct steer_plan *plan = round->plan;
-    int rc = RC_OK;
-    round->fd =
-        socket(plan->address.sa.sa_family, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_RAW);
-    if (round->fd < 0 ||
-        setsockopt(round->fd, SOL_SOCKET, SO_BINDTOIFINDEX, &plan->ifindex, sizeof(int)) != 0) {
-        rc = err_set(err, RC_IO, "cannot open a raw socket: %s", strerror(errno));
+    uint32_t token = token_of(round, node, ANSWER_ARRIVED, port);
+    send_probe(round, node, (struct probe){port, false, TH_SYN, HOPS_SENT, token, 0});
+    if (port.protocol == IPPROTO_TCP) {
+        send_probe(round, node, (struct probe){port, false, TH_RST, STAGE_RETURNED, token, 0});
     }
-    for (size_t i = 0; rc == RC_OK && i < plan->node_count; i++) {
-        if (i != plan->self && (targets >> i & 1) != 0) {
-            probe_node(round, i, verdicts[i].path != STEER_PATH_NO_PASSING);
-        }
-    }
-    if (round->fd >= 0) {
-        (void)close(round->fd);
-    }
-    return rc;
 }
 
 /* ---- answers ---- */
 
-static void note_answer(void *arg, uint32_t key)
+static void note_answer(void *arg, const struct nft_element *element)
 {
     struct round *round = arg;
-    if (round->token_count < ANSWERS_MAX) {
-        round->tokens[round->token_count++] = ntohl(key);
+    uint32_t left_ms = (uint32_t)MIN(element->left_ms, (uint64_t)STEER_PROBE_VALID_MS);
+    if (round->answer_count < ANSWERS_MAX) {
+        round->answers[round->answer_count++] =
+            (struct recorded_answer){ntohl(element->key[0]), STEER_PROBE_VALID_MS - left_ms};
     }
 }
 
@@ -293,12 +290,16 @@ static int compare_tokens(const void *left, const void *right)
     return memcmp(left, right, sizeof(uint32_t));
 }
 
+static const struct recorded_answer *find_answer(const struct round *round, uint32_t token)
+{
+    return bsearch(&token, round->answers, round->answer_count, sizeof(*round->answers),
+                   compare_tokens);
+}
+
 static bool has_answer(const struct round *round, size_t node, enum answer answer,
                        struct steer_port port)
 {
-    uint32_t token = token_of(round, node, answer, port);
-    return bsearch(&token, round->tokens, round->token_count, sizeof(token), compare_tokens) !=
-           NULL;
+    return find_answer(round, token_of(round, node, answer, port)) != NULL;
 }
 
 static struct steer_verdict judge(const struct round *round, size_t node)
@@ -320,28 +321,98 @@ static struct steer_verdict judge(const struct round *round, size_t node)
     return verdict;
 }
 
-int steer_probe(const struct steers *steers, const struct steer_plan *plan, uint32_t targets,
-                struct steer_verdict ret_verdicts[STEER_NODES_MAX], struct err_info *err)
+/* ---- rounds ---- */
+
+/* Reads the answers and opens a socket. end_round must follow, also after a failure. */
+static int begin_round(const struct steers *steers, const struct steer_plan *plan,
+                       struct round *round, struct err_info *err)
 {
-    struct round round = {.plan = plan, .secret = steers->probe_secret};
-    memset(ret_verdicts, 0, STEER_NODES_MAX * sizeof(*ret_verdicts));
+    sa_family_t family = plan->address.sa.sa_family;
+    *round = (struct round){.plan = plan, .secret = steers->probe_secret, .fd = -1};
+    round->answers = mem_grow(NULL, ANSWERS_MAX, sizeof(*round->answers));
     if (!steers->is_open || plan->spread.port_count == 0 ||
-        plan->nodes[plan->self].addr.sa.sa_family != plan->address.sa.sa_family) {
+        plan->nodes[plan->self].addr.sa.sa_family != family) {
         return err_set(err, RC_INVALID, "a probe needs rules, a port and this node's address");
     }
-    round.tokens = mem_array(ANSWERS_MAX, sizeof(*round.tokens));
-    int rc =
-        nft_each_key(steers->fds[STEER_FD_NETLINK], &plan->address, "answers", note_answer, &round);
-    qsort(round.tokens, round.token_count, sizeof(*round.tokens), compare_tokens);
-    for (size_t i = 0; i < plan->node_count; i++) {
-        ret_verdicts[i] = judge(&round, i);
-    }
-    MEM_FREE(round.tokens);
-    if (rc != RC_OK) {
+    if (nft_each_element(steers->fds[STEER_FD_NETLINK], &plan->address, "answers", note_answer,
+                         round) != RC_OK) {
         return err_set(err, RC_IO, "nf_tables: cannot read the answers to probes");
     }
+    qsort(round->answers, round->answer_count, sizeof(*round->answers), compare_tokens);
+    round->fd = socket(family, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_RAW);
+    if (round->fd < 0 ||
+        setsockopt(round->fd, SOL_SOCKET, SO_BINDTOIFINDEX, &plan->ifindex, sizeof(int)) != 0) {
+        return err_set(err, RC_IO, "cannot open a raw socket: %s", strerror(errno));
+    }
+    return RC_OK;
+}
+
+static void end_round(struct round *round)
+{
+    MEM_FREE(round->answers);
+    if (round->fd >= 0) {
+        (void)close(round->fd);
+    }
+}
+
+int steer_probe(const struct steers *steers, const struct steer_plan *plan, uint32_t targets,
+                uint32_t brief, struct steer_verdict ret_verdicts[STEER_NODES_MAX],
+                struct err_info *err)
+{
+    const struct steer_port *ports = plan->spread.ports;
+    struct round round;
+    int rc = begin_round(steers, plan, &round, err);
+    memset(ret_verdicts, 0, STEER_NODES_MAX * sizeof(*ret_verdicts));
+    for (size_t i = 0; rc == RC_OK && i < plan->node_count; i++) {
+        const struct recorded_answer *first =
+            find_answer(&round, token_of(&round, i, ANSWER_ARRIVED, ports[0]));
+        ret_verdicts[i] = judge(&round, i);
+        ret_verdicts[i].silent_ms = first != NULL ? first->age_ms : STEER_PROBE_VALID_MS;
+        if (i == plan->self || ((targets | brief) >> i & 1) == 0) {
+            continue;
+        }
+        send_echo(&round, i, token_of(&round, i, ANSWER_ECHO, ports[0]), 0);
+        size_t count = (targets >> i & 1) != 0 ? plan->spread.port_count : 1;
+        /* A node without rules would take a datagram for a client's. */
+        for (size_t k = 0; ret_verdicts[i].path != STEER_PATH_NO_PASSING && k < count; k++) {
+            probe_port(&round, i, ports[k]);
+        }
+    }
     ret_verdicts[plan->self].path = STEER_PATH_WORKS;
-    return probe_nodes(&round, targets, ret_verdicts, err);
+    end_round(&round);
+    return rc;
+}
+
+static uint32_t serial_token(const struct round *round, uint32_t serial, bool is_large)
+{
+    return (uint32_t)hash_sip64(round->secret, is_large, &serial, sizeof(serial));
+}
+
+int steer_echo(const struct steers *steers, const struct steer_plan *plan, size_t node, size_t mtu,
+               uint32_t serial, struct steer_echoes *ret_echoes)
+{
+    struct round round;
+    int rc = begin_round(steers, plan, &round, NULL);
+    if (rc == RC_OK) {
+        ret_echoes->has_small =
+            find_answer(&round, serial_token(&round, serial - 1, false)) != NULL;
+        ret_echoes->has_large = find_answer(&round, serial_token(&round, serial - 1, true)) != NULL;
+        ret_echoes->is_filtered = !send_echo(&round, node, serial_token(&round, serial, false), 0);
+        send_echo(&round, node, serial_token(&round, serial, true), mtu);
+    }
+    end_round(&round);
+    return rc;
+}
+
+uint16_t steer_link_mtu(const struct steers *steers, int ifindex)
+{
+    struct ifreq request = {.ifr_ifindex = ifindex};
+    int fd = steers->fds[STEER_FD_NETLINK];
+    if (!steers->is_open || ioctl(fd, SIOCGIFNAME, &request) != 0 ||
+        ioctl(fd, SIOCGIFMTU, &request) != 0) {
+        return 0;
+    }
+    return (uint16_t)MIN(request.ifr_mtu, (int)STEER_ECHO_BYTES_MAX);
 }
 
 /* ---- this node's address ---- */

@@ -23,15 +23,33 @@ struct steer_verdict {
     enum steer_path path;
     struct steer_port port;      /* the first that fails */
     bool works[STEER_PORTS_MAX]; /* for each port of the plan */
+    uint32_t silent_ms; /* since a probe of the first port arrived; at most STEER_PROBE_VALID_MS */
 };
 
 /*
  * Reports on the earlier probes of every node of the plan, and probes the nodes in the bit set
  * `targets` again. Call it every second, and more often for a new node, which needs two rounds.
+ * The nodes in `brief` get a probe of the first port only.
  */
 MUST_CHECK int steer_probe(const struct steers *steers, const struct steer_plan *plan,
-                           uint32_t targets, struct steer_verdict ret_verdicts[STEER_NODES_MAX],
+                           uint32_t targets, uint32_t brief,
+                           struct steer_verdict ret_verdicts[STEER_NODES_MAX],
                            struct err_info *err);
+
+enum { STEER_ECHO_BYTES_MAX = 1500 };
+
+struct steer_echoes {
+    bool has_small; /* of the previous serial number */
+    bool has_large;
+    bool is_filtered; /* this machine's firewall has dropped the new ones */
+};
+
+/* Sends a small echo to a node, and one that fills the MTU. Each crosses the link four times. */
+MUST_CHECK int steer_echo(const struct steers *steers, const struct steer_plan *plan, size_t node,
+                          size_t mtu, uint32_t serial, struct steer_echoes *ret_echoes);
+
+/* The MTU of an interface, at most STEER_ECHO_BYTES_MAX, or 0. */
+uint16_t steer_link_mtu(const struct steers *steers, int ifindex);
 
 /*
  * The address of this machine to which other nodes pass the packets of a virtual address. It may be

@@ -12,21 +12,22 @@
 
 #include <netinet/icmp6.h>
 #include <netinet/ip_icmp.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 
 enum {
-    PRIORITY = -350, /* after reassembly, and before connection tracking */
     HANDSHAKE_MS = 5000,
     FLOWS_MAX = 1 << 18,
     GROUP_FLOWS_MAX = 1 << 16,
     ICMP_HEADER_LEN = 8,
     SAME_STAGE = 0,
     MAP_NAME_MAX = 16,
+    OFFER_CHAINS_MAX = 48,
 };
 
-enum step { STEP_OWNER, STEP_FIRST, STEP_NEXT, STEP_RETURN, STEP_NONE };
+enum step { STEP_OWNER, STEP_FIRST, STEP_NEXT, STEP_RETURN, STEP_OFFER, STEP_NONE };
 
-static const char *const step_names[] = {"owner", "first", "next", "return"};
+static const char *const step_names[] = {"owner", "first", "next", "return", "offer"};
 
 static const struct nft_verdict local_verdicts[] = {
     [STEP_OWNER] = {NFT_CONTINUE, ""},
@@ -45,6 +46,7 @@ struct builder {
     const struct steer_plan *plan;
     const struct addr *marker;
     unsigned commits;
+    uint32_t roles[STEER_ABSENT + 1]; /* the other nodes that have each role */
 };
 
 /* Which packets a chain handles. */
@@ -55,10 +57,12 @@ struct traffic {
 };
 
 /* Where this node sends a bucket's packets in a step. The last STEP_NEXT becomes STEP_RETURN. */
-static struct hop find_hop(const struct steer_plan *plan, size_t index, enum step step)
+static struct hop find_hop(const struct builder *builder, size_t index, enum step step)
 {
+    const struct steer_plan *plan = builder->plan;
     const struct steer_bucket *bucket = &plan->buckets[index];
-    uint32_t others = ~(1U << plan->self), owner = 1U << bucket->owner;
+    uint32_t others = ~(1U << plan->self | builder->roles[STEER_ABSENT]);
+    uint32_t owner = 1U << bucket->owner;
     uint32_t candidates = (step == STEP_OWNER ? owner : owner | bucket->keepers) & others;
     if (step == STEP_NEXT) {
         candidates &= UINT32_MAX << plan->self;
@@ -92,10 +96,11 @@ static void load_bucket(const struct builder *builder, bool is_error, uint32_t o
     struct nft *nft = builder->nft;
     if (is_error) {
         nft_load_transport(nft, ICMP_HEADER_LEN + nft->ip->destination, nft->ip->address_len);
-        nft_load_transport(nft, ICMP_HEADER_LEN + nft->ip->len + 2, 2);
     } else {
         nft_load_source(nft);
-        nft_load_transport(nft, 0, 2);
+    }
+    if (!builder->plan->spread.is_by_client) {
+        nft_load_transport(nft, is_error ? ICMP_HEADER_LEN + nft->ip->len + 2 : 0, 2);
     }
     nft_hash(nft, builder->plan->spread.seed, STEER_BUCKETS, offset);
 }
@@ -142,6 +147,14 @@ static void verdict_rule(struct nft *nft, const char *chain, int verdict, const 
     nft_verdict(nft, verdict, target);
 }
 
+void steer_add_link_chain(struct nft *nft, const char *chain)
+{
+    nft_chain(nft, chain);
+    nft_rule(nft, chain);
+    nft_match_other_interface(nft);
+    nft_verdict(nft, NFT_RETURN, NULL);
+}
+
 /*
  * Matches TCP without a connection here. tproxy looks for the connection and then for the marker,
  * and matches only a transparent socket. The rule must drop the packet, which now has the marker.
@@ -154,14 +167,14 @@ static void unknown_rule(const struct builder *builder, const char *chain)
 
 /* ---- packets that stay ---- */
 
-static bool has_buckets(const struct steer_plan *plan)
+static bool keeps_flows(const struct steer_plan *plan)
 {
     bool found = false;
     for (size_t i = 0; i <= STEER_REST; i++) {
         const struct steer_bucket *bucket = &plan->buckets[i];
         found |= bucket->owner == plan->self || (bucket->keepers >> plan->self & 1) != 0;
     }
-    return found;
+    return found && plan->nodes[plan->self].role != STEER_ABSENT;
 }
 
 static void add_flow_set(struct nft *nft, const char *name, uint32_t size_max)
@@ -176,7 +189,7 @@ static void add_udp_set(const struct builder *builder, const char *name, uint32_
 {
     struct nft *nft = builder->nft;
     add_flow_set(nft, name, size_max);
-    if (!has_buckets(builder->plan)) { /* other nodes have taken its flows, and keep them */
+    if (!keeps_flows(builder->plan)) { /* other nodes have taken its flows, and keep them */
         nft_flush_set(nft, name);
     }
     protocol_rule(nft, "own_flow", IPPROTO_UDP);
@@ -236,18 +249,47 @@ static void add_udp_rules(const struct builder *builder)
     remember_flow(builder, "flows_0", STEER_FLOW_IDLE_MS);
 }
 
+/* A handshake is complete when the client's ACK has passed the firewall. */
+static void add_sample_rules(const struct builder *builder)
+{
+    static const char *const accepting_chains[] = {"deliver", "handshake"};
+    struct nft *nft = builder->nft;
+    add_flow_set(nft, STEER_STARTED, STEER_SAMPLES_MAX);
+    add_flow_set(nft, STEER_COMPLETED, 2 * STEER_SAMPLES_MAX);
+    steer_add_link_chain(nft, "sample");
+    protocol_rule(nft, "sample", IPPROTO_TCP);
+    nft_limit_rate(nft, STEER_SAMPLE_RATE);
+    load_flow(nft);
+    nft_add_to_set(nft, STEER_STARTED, STEER_SAMPLE_MS);
+    for (size_t i = 0; i < ARRAY_LEN(accepting_chains); i++) {
+        nft_rule(nft, accepting_chains[i]);
+        nft_match_syn(nft);
+        nft_verdict(nft, NFT_JUMP, "sample");
+    }
+    nft_base_chain(nft, "after_firewall", NF_INET_LOCAL_IN, INT32_MAX - 1);
+    nft_rule(nft, "after_firewall");
+    nft_load_destination(nft);
+    nft_match_ip(nft, &builder->plan->address);
+    nft_match_tcp_flags(nft, NFT_CMP_EQ, TH_SYN | TH_RST);
+    load_flow(nft);
+    nft_match_set(nft, STEER_STARTED);
+    load_flow(nft);
+    nft_add_to_set(nft, STEER_COMPLETED, STEER_SAMPLE_MS);
+}
+
 static void add_local_chains(const struct builder *builder)
 {
     struct nft *nft = builder->nft;
     nft_chain(nft, "deliver");
+    nft_chain(nft, "handshake");
     if (builder->plan->spread.port_count > 0) {
+        add_sample_rules(builder);
         add_udp_rules(builder);
     }
     verdict_rule(nft, "deliver", NF_ACCEPT, NULL);
 
     /* A handshake with a SYN cookie has no socket, and should not depend on the keepers. */
     add_flow_set(nft, "handshakes", FLOWS_MAX);
-    nft_chain(nft, "handshake");
     nft_rule(nft, "handshake");
     nft_match_syn(nft);
     load_flow(nft);
@@ -279,6 +321,7 @@ static void send_to(struct nft *nft, const struct steer_node *node, uint8_t stag
     if (stage != SAME_STAGE) {
         nft_set_hop_limit(nft, (uint8_t)(stage + 1));
     }
+    nft_count(nft, "passed");
     nft_load_ip(nft, &node->addr);
     nft_dup(nft, node->ifindex);
     nft_verdict(nft, verdict, NULL);
@@ -288,12 +331,17 @@ static void send_to(struct nft *nft, const struct steer_node *node, uint8_t stag
  * Other keepers get a copy of an ICMP error, and of a packet for a socket in TIME_WAIT, since the
  * client may have reused its port with one of them. Only a full socket has the key `wildcard`.
  */
-static void add_copy_rules(struct nft *nft, const char *chain, const struct steer_node *node)
+static void accept_without_copy(struct nft *nft, const char *chain)
 {
     protocol_rule(nft, chain, IPPROTO_TCP);
     nft_load_socket(nft, NFT_SOCKET_WILDCARD);
     nft_compare(nft, NFT_CMP_LTE, 1, 1);
     nft_verdict(nft, NF_ACCEPT, NULL);
+}
+
+static void add_copy_rules(struct nft *nft, const char *chain, const struct steer_node *node)
+{
+    accept_without_copy(nft, chain);
     stage_rule(nft, chain, STAGE_COPY_MIN, STAGE_COPY_MAX);
     send_to(nft, node, SAME_STAGE, NF_ACCEPT);
     nft_rule(nft, chain);
@@ -307,10 +355,11 @@ static void add_hop_chain(const struct builder *builder, const struct hop *hop)
     const char *chain = hop->verdict.chain;
     const struct steer_node *node = &builder->plan->nodes[hop->node];
     uint8_t stage = stages[hop->step];
-    if (node->role != STEER_PASSES) {
+    bool is_dead_end = node->role == STEER_DEAD_END || node->role == STEER_OLD_RELEASE;
+    if (is_dead_end) {
         stage = node->role == STEER_OLD_RELEASE ? STAGE_OLD_RELEASE : STAGE_RETURNED;
     }
-    bool is_final = node->role != STEER_PASSES || hop->step == STEP_RETURN;
+    bool is_final = is_dead_end || hop->step == STEP_RETURN;
     nft_chain(nft, chain);
     if (stage == STAGE_OWNER) {
         stray_datagram_rule(nft, chain);
@@ -347,7 +396,7 @@ static void add_hop_chains(const struct builder *builder, enum step step)
     struct nft_verdict verdicts[STEER_BUCKETS + 1];
     bool spreads = plan->spread.port_count > 0;
     for (size_t i = spreads ? 0 : STEER_REST; i <= STEER_REST; i++) {
-        const struct hop hop = find_hop(plan, i, step);
+        const struct hop hop = find_hop(builder, i, step);
         if (hop.step != STEP_NONE && !has_chain[hop.step][hop.node]) {
             has_chain[hop.step][hop.node] = true;
             add_hop_chain(builder, &hop);
@@ -360,21 +409,98 @@ static void add_hop_chains(const struct builder *builder, enum step step)
     }
 }
 
+/* ---- buckets with a silent keeper ---- */
+
+static uint32_t silent_nodes(const struct builder *builder)
+{
+    return builder->roles[STEER_SILENT] | builder->roles[STEER_ABSENT];
+}
+
+/*
+ * A search would get lost at a silent keeper, or end there in a reset. Returns the nodes that get
+ * copies instead, or 0. A dead end would answer a copy with a reset.
+ */
+static uint32_t find_offers(const struct builder *builder, size_t index)
+{
+    const struct steer_bucket *bucket = &builder->plan->buckets[index];
+    uint32_t nodes = (bucket->keepers | 1U << bucket->owner) & ~(1U << builder->plan->self);
+    uint32_t dead_ends = builder->roles[STEER_DEAD_END] | builder->roles[STEER_OLD_RELEASE];
+    return (nodes & silent_nodes(builder)) != 0 && (nodes & dead_ends) == 0 ? nodes : 0;
+}
+
+static struct nft_verdict offer_verdict(unsigned number)
+{
+    struct nft_verdict verdict = {.code = NFT_GOTO};
+    (void)snprintf(verdict.chain, sizeof(verdict.chain), "offer_%u", number);
+    return verdict;
+}
+
+static void add_offer_chain(const struct builder *builder, unsigned number, uint32_t nodes)
+{
+    struct nft *nft = builder->nft;
+    const struct nft_verdict offer = offer_verdict(number);
+    char copies[sizeof(offer.chain)];
+    (void)snprintf(copies, sizeof(copies), "copies_%u", number);
+    nft_chain(nft, copies);
+    for (; nodes != 0; nodes &= nodes - 1) {
+        nft_rule(nft, copies);
+        send_to(nft, &builder->plan->nodes[__builtin_ctz(nodes)], STAGE_OFFERED, NFT_CONTINUE);
+    }
+    nft_chain(nft, offer.chain);
+    verdict_rule(nft, offer.chain, NFT_JUMP, "handshake");
+    unknown_rule(builder, offer.chain);
+    nft_verdict(nft, NFT_JUMP, copies);
+    unknown_rule(builder, offer.chain);
+    nft_verdict(nft, NF_DROP, NULL);
+    accept_without_copy(nft, offer.chain);
+    verdict_rule(nft, offer.chain, NFT_JUMP, copies);
+    verdict_rule(nft, offer.chain, NF_ACCEPT, NULL);
+}
+
+/* Buckets with the same keepers share a chain, and the last chain serves all that remain. */
+static void add_offer_chains(const struct builder *builder)
+{
+    uint32_t chains[OFFER_CHAINS_MAX] = {0};
+    struct nft_verdict verdicts[STEER_BUCKETS + 1];
+    for (size_t i = STEER_REST + 1; i-- > 0;) { /* so STEER_REST has chain 0, if any */
+        uint32_t nodes = find_offers(builder, i);
+        unsigned at = 0;
+        while (at < OFFER_CHAINS_MAX - 1 && chains[at] != 0 && chains[at] != nodes) {
+            at++;
+        }
+        chains[at] |= nodes;
+        verdicts[i] = nodes != 0 ? offer_verdict(at) : (struct nft_verdict){.code = NFT_CONTINUE};
+    }
+    for (unsigned at = 0; at < OFFER_CHAINS_MAX && chains[at] != 0; at++) {
+        add_offer_chain(builder, at, chains[at]);
+    }
+    char name[MAP_NAME_MAX];
+    nft_fill_map(builder->nft, map_name(builder, STEP_OFFER, name), verdicts, STEER_BUCKETS);
+}
+
 /* ---- choosing the step ---- */
 
 static void take_step(const struct builder *builder, const struct traffic *traffic, enum step step)
 {
+    if (step == STEP_OFFER) {
+        nft_load_protocol(builder->nft);
+        nft_compare(builder->nft, NFT_CMP_NEQ, IPPROTO_UDP, 1);
+    }
     if (traffic->is_spread) {
         char name[MAP_NAME_MAX];
         load_bucket(builder, traffic->is_error, 0);
         nft_verdict_map(builder->nft, map_name(builder, step, name));
+    } else if (step == STEP_OFFER) {
+        const struct nft_verdict offer = offer_verdict(0);
+        nft_verdict(builder->nft, offer.code, offer.chain);
     } else {
-        const struct hop hop = find_hop(builder->plan, STEER_REST, step);
+        const struct hop hop = find_hop(builder, STEER_REST, step);
         nft_verdict(builder->nft, NFT_GOTO, hop.verdict.chain);
     }
 }
 
-static void add_stage_rules(const struct builder *builder, const struct traffic *traffic)
+static void add_search_rules(const struct builder *builder, const struct traffic *traffic,
+                             enum step first, enum step next)
 {
     struct nft *nft = builder->nft;
     nft_rule(nft, traffic->chain);
@@ -384,9 +510,18 @@ static void add_stage_rules(const struct builder *builder, const struct traffic 
         nft_load_socket(nft, NFT_SOCKET_TRANSPARENT);
         nft_compare(nft, NFT_CMP_EQ, 0, 1);
     }
-    take_step(builder, traffic, STEP_FIRST);
+    take_step(builder, traffic, first);
     stage_rule(nft, traffic->chain, STAGE_COPY_MIN, STAGE_SEARCH_MAX);
-    take_step(builder, traffic, STEP_NEXT);
+    take_step(builder, traffic, next);
+}
+
+static void add_stage_rules(const struct builder *builder, const struct traffic *traffic)
+{
+    struct nft *nft = builder->nft;
+    if ((traffic->is_spread ? silent_nodes(builder) : find_offers(builder, STEER_REST)) != 0) {
+        add_search_rules(builder, traffic, STEP_OFFER, STEP_OFFER);
+    }
+    add_search_rules(builder, traffic, STEP_FIRST, STEP_NEXT);
     stage_rule(nft, traffic->chain, STAGE_MIN, STAGE_COPY_MIN - 1);
     nft_verdict(nft, NFT_GOTO, "last");
 }
@@ -452,13 +587,15 @@ static void add_classify_chain(const struct builder *builder)
         return;
     }
     protocol_rule(nft, traffic.chain, IPPROTO_UDP);
-    nft_match_interface(nft, NFT_CMP_NEQ, builder->plan->ifindex);
+    nft_match_other_interface(nft);
     nft_verdict(nft, NF_ACCEPT, NULL);
     protocol_rule(nft, traffic.chain, IPPROTO_UDP);
     nft_verdict(nft, NFT_JUMP, "own_flow");
-    client_rule(nft, traffic.chain);
-    nft_match_interface(nft, NFT_CMP_EQ, builder->plan->ifindex);
+    steer_add_link_chain(nft, "to_owner");
+    nft_rule(nft, "to_owner");
     take_step(builder, &traffic, STEP_OWNER);
+    client_rule(nft, traffic.chain);
+    nft_verdict(nft, NFT_JUMP, "to_owner");
     stray_datagram_rule(nft, traffic.chain);
     take_step(builder, &traffic, STEP_OWNER);
     stray_datagram_rule(nft, traffic.chain);
@@ -469,15 +606,22 @@ static void add_classify_chain(const struct builder *builder)
 void steer_add_rules(struct nft *nft, const struct steer_plan *plan, const struct addr *marker,
                      uint16_t probe_secret, unsigned commits)
 {
-    const struct builder builder = {nft, plan, marker, commits};
+    struct builder builder = {nft, plan, marker, commits, {0}};
+    for (unsigned i = 0; i < plan->node_count; i++) {
+        builder.roles[plan->nodes[i].role] |= (uint32_t)(i != plan->self) << i;
+    }
+    nft_counter(nft, "passed");
     add_local_chains(&builder);
+    if (silent_nodes(&builder) != 0) {
+        add_offer_chains(&builder);
+    }
     add_hop_chains(&builder, STEP_OWNER);
     add_hop_chains(&builder, STEP_FIRST);
     add_hop_chains(&builder, STEP_NEXT);
     add_classify_chain(&builder);
 
     nft_chain(nft, "address");
-    nft_base_chain(nft, "in", NF_INET_PRE_ROUTING, PRIORITY);
+    nft_base_chain(nft, "in", NF_INET_PRE_ROUTING, STEER_PRIORITY);
     nft_rule(nft, "in");
     nft_load_destination(nft);
     nft_match_ip(nft, &plan->address);

@@ -65,9 +65,12 @@ static int run_command(struct err_info *err)
         route->group = (uint8_t)read_number();
         route->idle_ms = read_number();
         rc = steer_apply(&steers, &plan, err);
+    } else if (strcmp(word, "by-client") == 0) {
+        plan.spread.is_by_client = true;
+        rc = steer_apply(&steers, &plan, err);
     } else if (strcmp(word, "probe") == 0) {
         struct steer_verdict verdicts[STEER_NODES_MAX];
-        rc = steer_probe(&steers, &plan, UINT32_MAX, verdicts, err);
+        rc = steer_probe(&steers, &plan, UINT32_MAX, 0, verdicts, err);
         for (size_t i = 0; i < plan.node_count; i++) {
             printf("%d:%d ", (int)verdicts[i].path, verdicts[i].port.number);
         }

@@ -17,7 +17,7 @@ from support.cluster import BIN
 from support.wait import until
 
 NO_PASSING, BLOCKED, NO_REPLY, WORKS = "0:0", "1:{}", "2:{}", "3:0"
-DEAD_END, OLD_RELEASE = 1, 2
+DEAD_END, OLD_RELEASE, SILENT, ABSENT = 1, 2, 3, 4
 
 
 @pytest.fixture(name="lab", params=[VIP, VIP6], ids=["ipv4", "ipv6"])
@@ -141,9 +141,46 @@ def test_a_dead_end_with_rules_sends_nothing_back(lab, role, own_role):
     exchange(*pair)
 
 
+def test_silent_keepers_neither_swallow_nor_reset_the_packets_of_others(lab):
+    pairs, flows = [], []
+    for owner in (3, 2, 1):  # in the end, each machine believes that it alone has connections
+        lab.plan(owner, on=[0, owner])
+        pairs.append(lab.connect()[1])
+        flows.append(lab.open(kind=socket.SOCK_DGRAM))
+        assert lab.datagram(flows[-1]) == owner
+    lab.plan(0, [1, 2, 3], on=[0, 3], roles=(0, SILENT, SILENT, 0))
+    for pair in pairs:
+        exchange(*pair)
+    assert lab.connect()[0] == 0 and lab.datagram(flows[2]) == 1
+    lab.nodes[1].link(False)
+    lab.plan(0, [1, 2, 3], on=[0, 3], roles=(0, ABSENT, ABSENT, 0))
+    for pair in pairs[:2]:
+        exchange(*pair)
+    assert lab.datagram() == 0 and lab.datagram(flows[0]) == 3
+
+
+def test_the_address_of_a_client_alone_can_select_its_bucket(lab):
+    def client(source, kind=socket.SOCK_STREAM):
+        sock = lab.open(kind=kind)
+        sock.bind((source, 0))
+        return sock
+
+    sources = [f"{lab.address[:-2]}{number}" for number in range(110, 130)]
+    ip(f"{lab.prefix}-cl", *(f"address add {source} dev eth0 nodad" for source in sources))
+    lab.plan(lambda bucket: bucket % 4)
+    for node in lab.nodes:
+        lab.ask(node, "by-client")
+    for source in sources:
+        served = {lab.connect(port, client(source))[0] for port in (PORT, PORT, BOUND_PORT)}
+        assert served == {lab.datagram(client(source, socket.SOCK_DGRAM))}
+    for index in range(4):
+        assert {bucket % 4 for bucket in lab.used(index)} == {index}
+
+
 def test_a_route_has_its_own_timeout_and_room_for_flows(lab):
     def timeouts(name):
-        listing = json.loads(lab.run(node.ns, ["nft", "-j", "list ruleset"]))["nftables"]
+        table = f"{lab.ip} skein_{lab.address.replace(':', '_')}"  # nft 1.0.6 garbles the JSON of a table's flag
+        listing = json.loads(lab.run(node.ns, ["nft", "-j", f"list set {table} {name}"]))["nftables"]
         found, = (one["set"] for one in listing if one.get("set", {}).get("name") == name)
         return sorted(one["elem"]["timeout"] for one in found.get("elem", []))
 
@@ -259,15 +296,16 @@ def test_the_probe_finds_filters_of_source_addresses(lab):
 
 
 def test_a_saved_ruleset_loads_after_a_reboot(lab):
-    lab.plan(lambda bucket: bucket % 4, [1])
+    """The bridge's namespace stands for a machine whose interface does not exist yet."""
+    lab.plan(lambda bucket: bucket % 4, [1], roles=(0, SILENT, 0, 0))
     lab.ask(lab.nodes[0], "route", UDP_PORT, 1, 60000)
     wait_verdicts(lab, WORKS, WORKS, WORKS)
     for _ in range(10):
         lab.datagram()
         lab.connect()
     for node in lab.nodes[::3]:
-        lab.run(f"{lab.prefix}-or", ["nft", "-f", "-"], lab.run(node.ns, ["nft", "list ruleset"]))
-        assert not lab.run(f"{lab.prefix}-or", ["nft", "list ruleset"])
+        lab.run(f"{lab.prefix}-br", ["nft", "-f", "-"], lab.run(node.ns, ["nft", "list ruleset"]))
+        assert not lab.run(f"{lab.prefix}-br", ["nft", "list ruleset"])
 
 
 def test_link_local_addresses_are_enough():

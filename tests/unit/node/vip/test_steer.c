@@ -72,6 +72,11 @@ static void test_the_largest_table_has_one_owner(void **state)
     assert_int_equal(apply(&steers, plan), RC_OK);
     plan.self = STEER_NODES_MAX - 1;
     assert_int_equal(apply(&steers, plan), RC_OK);
+    plan.nodes[0].role = STEER_SILENT;
+    for (uint32_t i = 0; i < STEER_BUCKETS; i++) {
+        plan.buckets[i].keepers = i < STEER_NODES_MAX ? 0 : ~(i << 1);
+    }
+    assert_int_equal(apply(&steers, plan), RC_OK);
     assert_int_equal(apply(&rivals, plan), RC_IO);
     steer_end(&steers, &plan.address);
     steer_end(&steers, &plan.address);
