@@ -293,6 +293,7 @@ http {{
     server {{
         listen 8000;
         location / {{ return 200 "origin\\n"; }}
+        location /page {{ root {self.folder}; }}
         location /long {{ root {self.folder}; limit_rate 1000; }}  # two seconds
     }}
 }}
