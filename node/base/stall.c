@@ -93,6 +93,36 @@ static uint64_t take_elapsed(uint64_t *counted_ms, uint64_t total_ms)
     return elapsed_ms;
 }
 
+/* Returns false if the file cannot be read. */
+static bool add_times(pid_t thread, struct stall_times *times)
+{
+    char text[PROC_TEXT_MAX];
+    char *rest = NULL;
+    read_task_file(thread, "schedstat", text);
+    times->cpu_ms += strtoull(text, &rest, 10) / NS_PER_MS;
+    times->queued_ms += strtoull(rest, NULL, 10) / NS_PER_MS;
+    return text[0] != '\0';
+}
+
+struct stall_times stall_worker_times(void)
+{
+    enum { THREADS_MAX = 64 };
+    pid_t threads[THREADS_MAX];
+    size_t count = 0;
+    pthread_mutex_lock(&monitor.lock); /* not during the reads, since the caller may hang there */
+    for (const struct stall_watch *watch = monitor.watches; watch != NULL; watch = watch->next) {
+        if (!watch->is_control && count < THREADS_MAX) {
+            threads[count++] = watch->thread;
+        }
+    }
+    pthread_mutex_unlock(&monitor.lock);
+    struct stall_times times = {0};
+    for (size_t i = 0; i < count; i++) {
+        times.workers += add_times(threads[i], &times);
+    }
+    return times;
+}
+
 static void sample_watch(struct stall_watch *watch)
 {
     if (atomic_exchange(&watch->has_responded, false) ||
@@ -101,20 +131,17 @@ static void sample_watch(struct stall_watch *watch)
         watch->stalled_ms = watch->subject = watch->subject_ms = 0;
         return;
     }
-    char text[PROC_TEXT_MAX];
-    char *rest = NULL;
-    read_task_file(watch->thread, "schedstat", text);
-    uint64_t cpu_ms = strtoull(text, &rest, 10) / NS_PER_MS;
-    uint64_t queued_ms = strtoull(rest, NULL, 10) / NS_PER_MS;
+    struct stall_times times = {0};
+    bool is_known = add_times(watch->thread, &times);
     if (!watch->is_overdue) {
         watch->is_overdue = true;
-        watch->cpu_ms = cpu_ms;
-        watch->queued_ms = queued_ms;
+        watch->cpu_ms = times.cpu_ms;
+        watch->queued_ms = times.queued_ms;
     }
-    uint64_t own_ms = SAMPLE_MS - take_elapsed(&watch->queued_ms, queued_ms);
-    uint64_t busy_ms = take_elapsed(&watch->cpu_ms, cpu_ms);
+    uint64_t own_ms = SAMPLE_MS - take_elapsed(&watch->queued_ms, times.queued_ms);
+    uint64_t busy_ms = take_elapsed(&watch->cpu_ms, times.cpu_ms);
     busy_ms = watch->is_control ? MIN(busy_ms, own_ms) : 0;
-    if (text[0] == '\0') { /* the thread may be busy, or wait for a CPU */
+    if (!is_known) { /* the thread may be busy, or wait for a CPU */
         busy_ms = own_ms;
     }
     own_ms -= busy_ms - busy_ms / CONTROL_CPU_DIVISOR;

@@ -57,6 +57,14 @@ void stall_monitor_stop(void);
  */
 void stall_set_reporter(void (*report)(uint64_t subject));
 
+/* The scheduler's totals over up to 64 workers. They are 0 if the kernel hides them. */
+struct stall_times {
+    uint64_t workers;
+    uint64_t cpu_ms;
+    uint64_t queued_ms;
+};
+struct stall_times stall_worker_times(void);
+
 /* What the other threads do while the control thread cannot instruct them. */
 enum stall_order {
     STALL_CONTINUE = 0,

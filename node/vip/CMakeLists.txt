@@ -1,2 +1,2 @@
 pkg_check_modules(netlink REQUIRED IMPORTED_TARGET GLOBAL libmnl libnftnl)
-skein_unit(node_vip CONVERSION LINK node_base node_tls PkgConfig::netlink)
+skein_unit(node_vip CONVERSION LINK node_base node_tls PkgConfig::netlink m)

@@ -48,7 +48,8 @@ bool anycast_needs_hush(const struct anycast *all)
 {
     for (size_t i = 0; i < all->count; i++) {
         const struct anycast_address *one = &all->addresses[i];
-        if (one->request.address.sa.sa_family == AF_INET && (one->has_route || one->request.hold)) {
+        if (one->request.address.sa.sa_family == AF_INET &&
+            (one->has_route || one->keeps_route || one->request.hold)) {
             return true;
         }
     }
@@ -123,7 +124,7 @@ static uint64_t due_of(const struct anycast_address *one)
     if (one->is_new || one->holds != one->request.hold) {
         return one->retry_ms;
     }
-    if (one->has_route && !one->holds) {
+    if (one->has_route && !one->holds && !one->keeps_route) {
         return one->request.key != 0 ? one->linger_until_ms : 0;
     }
     return UINT64_MAX;
@@ -258,16 +259,20 @@ void anycast_set(struct vip_net *net, const struct anycast_request *requests, si
             before->holds = before->has_route = false; /* moved */
         }
         list[i].is_new = list[i].is_new || list[i].request.key != requests[i].key;
-        if (list[i].request.hold != requests[i].hold) {
+        bool hold = requests[i].is_multipath ? list[i].request.hold : requests[i].hold;
+        list[i].keeps_route &= requests[i].is_multipath;
+        if (list[i].request.hold != hold) {
             list[i].retry_ms = 0;
             list[i].problem[0] = '\0';
         }
         list[i].request = requests[i];
+        list[i].request.hold = hold;
     }
     for (size_t i = 0; i < all->count; i++) {
         const struct anycast_address *before = &all->addresses[i];
         if (before->holds || before->has_route) {
             list[count] = *before;
+            list[count].keeps_route = false;
             list[count++].request = (struct anycast_request){.address = before->request.address};
         }
     }
@@ -280,6 +285,36 @@ void anycast_set(struct vip_net *net, const struct anycast_request *requests, si
     if (count == 0) {
         vip_net_unhush_all(net);
     }
+}
+
+bool anycast_steer(struct vip_net *net, const struct addr *address, enum anycast_order order,
+                   uint64_t now_ms)
+{
+    struct anycast_address *one = find(&net->anycast, address);
+    if (one == NULL || !one->request.is_multipath) {
+        return false;
+    }
+    one->keeps_route = order != ANYCAST_REMOVE;
+    if (order != ANYCAST_CONTINUE && one->request.hold != (order == ANYCAST_ANNOUNCE)) {
+        one->request.hold = order == ANYCAST_ANNOUNCE;
+        one->problem[0] = '\0';
+        net->anycast.due_ms = one->retry_ms = 0;
+        anycast_run(net, now_ms);
+    }
+    if (!one->keeps_route) {
+        anycast_end_linger(net, address);
+    } else if (!one->has_route || now_ms >= one->route_ms) {
+        bool is_missing = !one->has_route || now_ms >= one->route_ms + VIP_FENCE_MS / 2;
+        one->route_ms = now_ms + VIP_FENCE_MS / 2;
+        if (is_missing && address->sa.sa_family == AF_INET) {
+            vip_net_hush_all(net);
+            vip_net_hush_again(net);
+        }
+        if (add_route(net, one, NULL) != RC_OK) {
+            remove_route(net, one);
+        }
+    }
+    return one->has_route;
 }
 
 struct anycast_view *anycast_views(const struct vip_net *net, size_t *ret_count)
@@ -304,7 +339,7 @@ bool anycast_holds(const struct vip_net *net, const struct addr *address, int if
 void anycast_end_linger(struct vip_net *net, const struct addr *address)
 {
     struct anycast_address *one = find(&net->anycast, address);
-    if (one != NULL && one->has_route && !one->holds) {
+    if (one != NULL && one->has_route && !one->holds && !one->keeps_route) {
         remove_route(net, one);
     }
 }

@@ -20,7 +20,8 @@ struct anycast_request {
     struct addr address;
     uint64_t key; /* identifies it in a view; never 0 */
     bool hold;
-    bool is_failover; /* its mode changed, so the claims may hold it as well */
+    bool is_failover;  /* its mode changed, so the claims may hold it as well */
+    bool is_multipath; /* anycast_steer decides instead of `hold` */
 };
 
 struct anycast_view {
@@ -35,6 +36,17 @@ struct anycast_view {
  */
 void anycast_set(struct vip_net *net, const struct anycast_request *requests, size_t count,
                  uint64_t now_ms);
+
+enum anycast_order {
+    ANYCAST_REMOVE,   /* neither the address nor its route */
+    ANYCAST_WITHDRAW, /* only the route */
+    ANYCAST_CONTINUE, /* the route, and the address if it is there */
+    ANYCAST_ANNOUNCE,
+};
+
+/* For a listed multipath address. Returns whether it has its route. */
+bool anycast_steer(struct vip_net *net, const struct addr *address, enum anycast_order order,
+                   uint64_t now_ms);
 
 /* Returns the state of the listed addresses. Release it with mem_free. */
 struct anycast_view *anycast_views(const struct vip_net *net, size_t *ret_count);

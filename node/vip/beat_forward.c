@@ -2,6 +2,7 @@
  * Runs the bucket tables (share.h) of shared addresses, and of addresses that have moved.
  *
  * A node that may have connections of an address that it does not hold has that address on `lo`.
+ * For a multipath address it has a local route instead, and the address only to have it announced.
  */
 #include "node/vip/beat_int.h"
 
@@ -38,6 +39,7 @@ static void end_share(struct beat_thread *thread, struct beat_forwarding *item)
     steer_end(&thread->steers, &item->addr);
     thread->share_count -= item->share != NULL;
     thread->dirty = true;
+    item->checkup = (struct beat_checkup){0};
     MEM_FREE(item->share);
 }
 
@@ -174,8 +176,9 @@ enum claim_cost beat_forward_cost(void *ctx, uint64_t key, uint64_t to)
     }
     if (place->offer.is_shared && share != NULL) {
         const struct share_row *row = share_table_find(&share->table, to);
-        return row != NULL && row->state == SHARE_ACTIVE ? CLAIM_COST_FORWARDING
-                                                         : CLAIM_COST_RESETS;
+        return row != NULL && row->state == SHARE_ACTIVE && row->diagnosis.symptom == SYMPTOM_NONE
+                   ? CLAIM_COST_FORWARDING
+                   : CLAIM_COST_RESETS;
     }
     size_t rows = share != NULL ? share->table.count : 0;
     if (place->at.use == ADDRESS_IDLE && rows <= 1) {
@@ -199,7 +202,12 @@ void beat_forward_offer(struct beat_thread *thread, uint64_t key, uint64_t to)
 bool beat_forward_keep(struct beat_thread *thread, const struct beat_place *place)
 {
     struct beat_forwarding *item = open_item(thread, place);
-    if (item == NULL || vip_net_quiet(thread->net, &place->at.addr, NULL) != RC_OK) {
+    if (item == NULL) {
+        return false;
+    }
+    if (anycast_steer(thread->net, &item->addr, ANYCAST_CONTINUE, thread->now_ms)) {
+        (void)vip_net_drop(thread->net, &item->addr, NULL); /* it may be gone already */
+    } else if (vip_net_quiet(thread->net, &item->addr, NULL) != RC_OK) {
         return false;
     }
     item->quiet_until_ms = thread->now_ms + BEAT_QUIET_MS;
@@ -215,6 +223,9 @@ void beat_forward_forget(struct beat_thread *thread, uint64_t key)
     struct beat_forwarding *item = find_item(thread, key);
     if (item != NULL) {
         thread->forward_due_ms = item->due_ms = item->quiet_until_ms = 0;
+    }
+    if (item != NULL && item->share != NULL && item->share->table.spread.port_count > 0) {
+        item->quiet_until_ms = thread->now_ms + ADD_RETRY_MS;
     }
 }
 
@@ -240,7 +251,7 @@ void beat_forward_heard(struct beat_thread *thread, uint64_t from, const uint8_t
     struct sharing *share = open_share(thread, place, item);
     if (share != NULL) {
         share_message(share, from, bytes, len, thread->now_ms);
-        item->due_ms = share->due_ms;
+        item->due_ms = MIN(share->due_ms, beat_checkup_due(item));
     }
 }
 
@@ -250,11 +261,52 @@ void beat_forward_world(struct beat_thread *thread)
         const struct beat_place *place = &thread->places[i];
         if (place->offer.is_shared) {
             (void)open_share(thread, place, open_item(thread, place));
+        } else if (place->offer.is_multipath) { /* beyond the limit, only the holder announces it */
+            (void)open_item(thread, place);
         }
     }
 }
 
 /* ---- turns ---- */
+
+/* A router should send packets only to nodes that serve clients, and pass packets well. */
+static enum anycast_order find_order(const struct beat_thread *thread, const struct sharing *share)
+{
+    const struct share_row *row = share_table_find(&share->table, share->self);
+    size_t buckets = row != NULL ? share_row_buckets(row) : 0;
+    if (buckets == STEER_BUCKETS && share_is_author(share)) {
+        return ANYCAST_ANNOUNCE; /* no other node serves */
+    }
+    if (!share->local.has_rules || thread->order == STALL_REFUSE_TRAFFIC ||
+        (share->local.offer.weight == 0 &&
+         (buckets == 0 || share_is_stale(share, thread->now_ms)))) {
+        return ANYCAST_WITHDRAW;
+    }
+    if (row == NULL || row->state == SHARE_UNWILLING) {
+        return ANYCAST_CONTINUE; /* it is joining */
+    }
+    bool is_avoided = share_row_is_bad_entry(row) && row->diagnosis.reduction > 0 &&
+                      share_table_has_good_entry(&share->table);
+    if (row->state > SHARE_PROBING || is_avoided) {
+        return ANYCAST_WITHDRAW;
+    }
+    return buckets > 0 ? ANYCAST_ANNOUNCE : ANYCAST_CONTINUE;
+}
+
+/* Adds or removes the local route and the address. Returns whether the node has the route. */
+static bool follow_multipath(struct beat_thread *thread, const struct beat_place *place,
+                             struct beat_forwarding *item, bool holds)
+{
+    bool has_table = item->share != NULL && item->share->table.count > 0;
+    enum anycast_order order = holds ? ANYCAST_ANNOUNCE : ANYCAST_REMOVE;
+    if (has_table && (holds || thread->now_ms < item->quiet_until_ms)) {
+        beat_rules_apply(thread, place, item); /* packets must not arrive before the rules */
+        order = find_order(thread, item->share);
+    } else if (!holds && place->offer.weight > 0) {
+        return false; /* a former anycast address stays until there is a table */
+    }
+    return anycast_steer(thread->net, &item->addr, order, thread->now_ms);
+}
 
 /* Adds or removes the address on `lo`. Returns whether this node can have connections. */
 static bool follow_address(struct beat_thread *thread, const struct beat_place *place,
@@ -262,12 +314,16 @@ static bool follow_address(struct beat_thread *thread, const struct beat_place *
 {
     struct claim_timing timing = claim_object_timing(thread->core, item->key);
     struct claim_view view;
-    if (!claim_find(thread->core, item->key, &view) || view.holds) {
-        return true;
-    }
-    if (is_needed) { /* it must stay until all peers have stopped passing packets here */
+    bool holds = !claim_find(thread->core, item->key, &view) || view.holds;
+    if (is_needed && !holds) { /* it must stay until all peers have stopped passing packets here */
         uint64_t linger_ms = 2 * ((uint64_t)SHARE_PATIENCE_MS + timing.detection_ms);
         item->quiet_until_ms = MAX(item->quiet_until_ms, thread->now_ms + linger_ms);
+    }
+    if (place->offer.is_multipath) {
+        return follow_multipath(thread, place, item, holds) || holds;
+    }
+    if (holds) {
+        return true;
     }
     if (thread->now_ms >= item->quiet_until_ms) {
         drop_quiet(thread, item);
@@ -313,9 +369,11 @@ static void run_share(struct beat_thread *thread, const struct beat_place *place
     local->has_address = follow_address(thread, place, item, share_is_involved(share, now_ms));
     share_scanned(share, &place->at.scan);
     remove_dead_old_releases(thread, share);
+    beat_checkup_run(thread, place, item);
     beat_rules_probe(thread, place, item);
     share_tick(share, now_ms);
-    bool is_alone = share_is_author(share) && share->table.count == 1 && !local->offer.is_shared;
+    bool is_alone = share_is_author(share) && share->table.count == 1 && !local->offer.is_shared &&
+                    !local->offer.is_multipath;
     if (local->has_address && share->table.count > 0 && !is_alone) {
         beat_rules_apply(thread, place, item);
     } else {
@@ -324,7 +382,7 @@ static void run_share(struct beat_thread *thread, const struct beat_place *place
         item->retry_ms = 0;
     }
     share_flush(share, now_ms);
-    item->due_ms = share->due_ms;
+    item->due_ms = MIN(share->due_ms, beat_checkup_due(item));
     thread->dirty |= !share_version_equal(&item->reported, &share->table.version);
     item->reported = share->table.version;
     if (share_is_over(share, now_ms)) {
@@ -383,8 +441,12 @@ void beat_forward_report(const struct beat_thread *thread, struct beat_report *r
             report->shares =
                 mem_grow(report->shares, report->share_count + 1, sizeof(*report->shares));
             report->shares[report->share_count++] = (struct beat_share_view){
-                share->key, share->table, share->used,
-                !share->local.has_address && thread->forwardings[i].add_retry_ms != 0};
+                share->key,
+                share->table,
+                share->used,
+                !share->local.has_address && thread->forwardings[i].add_retry_ms != 0,
+                share_is_stale(share, thread->now_ms),
+                share->local.health};
         }
     }
 }
@@ -437,6 +499,8 @@ void beat_forward_resume(struct beat_thread *thread, const struct beat_legacy *l
         bool is_quiet = saved->link.ifindex != 0;
         if (is_quiet) {
             vip_net_adopt_quiet(thread->net, &saved->addr, &saved->link);
+        }
+        if (is_quiet || (place != NULL && place->offer.is_multipath && saved->table_len > 0)) {
             item->quiet_until_ms = thread->now_ms + BEAT_QUIET_MS;
         }
         if (place != NULL && share_table_decode(saved->table, saved->table_len, &table) == RC_OK &&

@@ -40,6 +40,19 @@ struct beat_place {
     struct share_offer offer;
 };
 
+/* The probes with which a node tests itself, and the holder. */
+struct beat_checkup {
+    uint64_t due_ms;
+    uint32_t serial;
+    uint64_t partner;      /* of the last echoes; 0: none were sent */
+    bool has_same_partner; /* the newest results are about it */
+    struct symptom_history small, large, pauses;
+    uint64_t holder;     /* that the node has probed without interruption */
+    uint64_t holder_ms;  /* since then */
+    uint64_t stale_ms;   /* since when it has probed all nodes, because its table is stale; or 0 */
+    uint32_t lost_nodes; /* of its plan, which do not answer those probes */
+};
+
 /* An address that has a bucket table, or that this node keeps on `lo`. */
 struct beat_forwarding {
     uint64_t key;
@@ -52,6 +65,7 @@ struct beat_forwarding {
     uint64_t add_retry_ms; /* the same for adding the address to `lo` */
     uint64_t probe_ms;
     size_t probe_round;
+    struct beat_checkup checkup;
 };
 
 struct beat_move {
@@ -143,7 +157,7 @@ bool beat_forward_begin(void *ctx, uint64_t key, uint64_t from);
 
 /* Keeps a held address on `lo` for its connections. Returns false if that is not possible. */
 bool beat_forward_keep(struct beat_thread *thread, const struct beat_place *place);
-/* Forgets that this node keeps the address, without removing it. */
+/* Forgets that this node keeps the address, without removing it. A shared one returns to `lo`. */
 void beat_forward_forget(struct beat_thread *thread, uint64_t key);
 /* Sends the table ahead of a handover. */
 void beat_forward_offer(struct beat_thread *thread, uint64_t key, uint64_t to);
@@ -161,6 +175,13 @@ void beat_forward_resume(struct beat_thread *thread, const struct beat_legacy *l
 
 /* ---- beat_rules.c ---- */
 
+struct beat_layout {
+    struct steer_plan plan;
+    uint64_t ids[STEER_NODES_MAX];
+};
+
+void beat_rules_lay_out(struct beat_thread *thread, const struct beat_place *place,
+                        const struct beat_forwarding *item, struct beat_layout *layout);
 /* Returns false if packets cannot be passed to the row's node. */
 bool beat_rules_reach(struct beat_thread *thread, const struct beat_place *place,
                       const struct share_row *row, struct steer_node *ret_node);
@@ -169,6 +190,17 @@ void beat_rules_apply(struct beat_thread *thread, const struct beat_place *place
                       struct beat_forwarding *item);
 void beat_rules_probe(struct beat_thread *thread, const struct beat_place *place,
                       struct beat_forwarding *item);
+
+/* ---- beat_checkup.c ---- */
+
+/* Sends the probes that are due, and updates local.health. */
+void beat_checkup_run(struct beat_thread *thread, const struct beat_place *place,
+                      struct beat_forwarding *item);
+
+static inline uint64_t beat_checkup_due(const struct beat_forwarding *item)
+{
+    return item->checkup.due_ms != 0 ? item->checkup.due_ms : UINT64_MAX;
+}
 
 /* ---- beat_links.c ---- */
 

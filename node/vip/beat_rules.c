@@ -12,11 +12,6 @@ enum {
     ROUND_PORTS = 64, /* of all its nodes together, if there are enough rounds */
 };
 
-struct layout {
-    struct steer_plan plan;
-    uint64_t ids[STEER_NODES_MAX];
-};
-
 bool beat_rules_reach(struct beat_thread *thread, const struct beat_place *place,
                       const struct share_row *row, struct steer_node *ret_node)
 {
@@ -40,7 +35,7 @@ static bool is_dead_end(const struct share_row *row)
 }
 
 static void add_node(struct beat_thread *thread, const struct beat_place *place,
-                     const struct share_row *row, struct layout *layout)
+                     const struct share_row *row, struct beat_layout *layout)
 {
     struct steer_plan *plan = &layout->plan;
     uint8_t at = plan->node_count;
@@ -50,6 +45,8 @@ static void add_node(struct beat_thread *thread, const struct beat_place *place,
     }
     if (is_dead_end(row)) {
         plan->nodes[at].role = row->state == SHARE_OLD_RELEASE ? STEER_OLD_RELEASE : STEER_DEAD_END;
+    } else if (row->state == SHARE_SILENT) {
+        plan->nodes[at].role = row->is_absent ? STEER_ABSENT : STEER_SILENT;
     }
     plan->self = is_self ? at : plan->self;
     layout->ids[plan->node_count++] = row->id;
@@ -62,15 +59,15 @@ static void add_node(struct beat_thread *thread, const struct beat_place *place,
 }
 
 static void lay_out(struct beat_thread *thread, const struct beat_place *place,
-                    const struct share_table *table, struct layout *layout)
+                    const struct share_table *table, struct beat_layout *layout)
 {
     const struct share_row self = {.id = thread->config.self};
     struct steer_plan *plan = &layout->plan;
     bool has_self = share_table_find(table, self.id) != NULL;
-    *layout = (struct layout){.plan = {.address = place->at.addr,
-                                       .ifindex = place->at.ifindex,
-                                       .spread = table->spread,
-                                       .udp_routes = place->offer.udp_routes}};
+    *layout = (struct beat_layout){.plan = {.address = place->at.addr,
+                                            .ifindex = place->at.ifindex,
+                                            .spread = table->spread,
+                                            .udp_routes = place->offer.udp_routes}};
     for (size_t bucket = 0; bucket <= STEER_REST; bucket++) {
         plan->buckets[bucket].owner = STEER_NODES_MAX;
     }
@@ -95,15 +92,52 @@ static void lay_out(struct beat_thread *thread, const struct beat_place *place,
     }
 }
 
+/*
+ * The holder has given this node's buckets away, so new UDP flows return to the holder. A router
+ * may still send clients here. They follow the last table, as far as its nodes answer.
+ */
+static void adapt_to_stale_table(const struct beat_forwarding *item, struct beat_layout *layout)
+{
+    const struct share_table *table = &item->share->table;
+    struct steer_plan *plan = &layout->plan;
+    uint8_t holder = plan->self;
+    for (uint8_t i = 0; i < plan->node_count; i++) {
+        if (layout->ids[i] == table->version.author) {
+            holder = i;
+        }
+        if (table->is_multipath && i != plan->self && plan->nodes[i].role != STEER_ABSENT) {
+            bool is_lost = (item->checkup.lost_nodes >> i & 1) != 0;
+            plan->nodes[i].role = is_lost ? STEER_ABSENT : STEER_SILENT;
+        }
+    }
+    for (size_t i = 0; i <= STEER_REST; i++) {
+        uint8_t *owner = &plan->buckets[i].owner;
+        if (plan->nodes[*owner].role == STEER_ABSENT) {
+            *owner = plan->self;
+        } else if (*owner == plan->self && !table->is_multipath) {
+            *owner = holder;
+        }
+    }
+}
+
+void beat_rules_lay_out(struct beat_thread *thread, const struct beat_place *place,
+                        const struct beat_forwarding *item, struct beat_layout *layout)
+{
+    lay_out(thread, place, &item->share->table, layout);
+    if (share_is_stale(item->share, thread->now_ms)) {
+        adapt_to_stale_table(item, layout);
+    }
+}
+
 void beat_rules_apply(struct beat_thread *thread, const struct beat_place *place,
                       struct beat_forwarding *item)
 {
     struct sharing *share = item->share;
-    struct layout layout;
+    struct beat_layout layout;
     if (thread->now_ms < item->retry_ms) {
         return;
     }
-    lay_out(thread, place, &share->table, &layout);
+    beat_rules_lay_out(thread, place, item, &layout);
     share->local.has_rules = steer_apply(&thread->steers, &layout.plan, NULL) == RC_OK;
     if (!share->local.has_rules && item->retry_ms == 0 && !share->local.offer.is_shared) {
         beat_event(thread, CLAIM_EVENT_RESETS, item->key, 0, CLAIM_NO_RULE);
@@ -120,8 +154,8 @@ void beat_rules_probe(struct beat_thread *thread, const struct beat_place *place
 {
     struct sharing *share = item->share;
     struct steer_verdict verdicts[STEER_NODES_MAX];
-    struct layout layout;
-    uint32_t targets = 0;
+    struct beat_layout layout;
+    uint32_t targets = 0, brief = 0, silent = 0;
     if (!share_is_author(share) || !share->local.has_rules || share->table.spread.port_count == 0 ||
         thread->now_ms < item->probe_ms) {
         return;
@@ -136,21 +170,29 @@ void beat_rules_probe(struct beat_thread *thread, const struct beat_place *place
         layout.plan.spread.ports[i] = share->table.ports[i].port;
     }
     for (size_t i = 0; i < layout.plan.node_count; i++) {
-        enum share_state state = share_table_find(&share->table, layout.ids[i])->state;
+        const struct share_row *row = share_table_find(&share->table, layout.ids[i]);
+        enum share_state state = row->state;
+        /* A lossy path needs more probes, so that it is not taken for a blocked one. */
+        bool is_unsure = row->diagnosis.symptom != SYMPTOM_NONE ||
+                         share->local.health.evidence.measures[SYMPTOM_LOSS].recent.percent > 0 ||
+                         state == SHARE_NO_PASSING;
+        brief |= (uint32_t)(is_unsure && bucket_set_count(&row->keeps) > 0) << i;
+        silent |= (uint32_t)(state == SHARE_SILENT) << i;
         if (i != layout.plan.self && state <= SHARE_NO_REPLY &&
             round % (state == SHARE_PROBING ? groups : ROUNDS) == i % groups) {
             targets |= UINT32_C(1) << i;
         }
     }
-    if (targets == 0) {
+    if ((targets | brief | silent) == 0) {
         return;
     }
-    if (steer_probe(&thread->steers, &layout.plan, targets, 0, verdicts, NULL) != RC_OK) {
+    if (steer_probe(&thread->steers, &layout.plan, targets, brief | silent, verdicts, NULL) !=
+        RC_OK) {
         share_probes_missed(share, thread->now_ms);
         return;
     }
     for (size_t i = 0; i < layout.plan.node_count; i++) {
-        if ((targets >> i & 1) != 0) {
+        if (((targets | silent) >> i & 1) != 0) {
             share_probed(share, layout.ids[i], &verdicts[i], thread->now_ms);
         }
     }

@@ -134,6 +134,8 @@ struct beat_share_view {
     struct share_table table;
     struct bucket_set used;
     bool cannot_add; /* the address to `lo` */
+    bool is_stale;   /* see share_is_stale */
+    struct share_health health;
 };
 
 struct beat_report {

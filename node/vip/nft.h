@@ -91,6 +91,7 @@ int nft_reader(void);
 void nft_rule(struct nft *nft, const char *chain);
 
 void nft_load_protocol(struct nft *nft);
+void nft_load_network(struct nft *nft, size_t offset, size_t len);
 void nft_load_transport(struct nft *nft, size_t offset, size_t len);
 void nft_load_source(struct nft *nft);
 void nft_load_destination(struct nft *nft);

@@ -50,7 +50,7 @@ static struct nftnl_expr *add_payload(struct nft *nft, uint32_t base, size_t off
     return expr;
 }
 
-static void load_network(struct nft *nft, size_t offset, size_t len)
+void nft_load_network(struct nft *nft, size_t offset, size_t len)
 {
     nftnl_expr_set_u32(add_payload(nft, NFT_PAYLOAD_NETWORK_HEADER, offset, len),
                        NFTNL_EXPR_PAYLOAD_DREG, produce(nft, len));
@@ -64,12 +64,12 @@ void nft_load_transport(struct nft *nft, size_t offset, size_t len)
 
 void nft_load_source(struct nft *nft)
 {
-    load_network(nft, nft->ip->source, nft->ip->address_len);
+    nft_load_network(nft, nft->ip->source, nft->ip->address_len);
 }
 
 void nft_load_destination(struct nft *nft)
 {
-    load_network(nft, nft->ip->destination, nft->ip->address_len);
+    nft_load_network(nft, nft->ip->destination, nft->ip->address_len);
 }
 
 static uint32_t load_value(struct nft *nft, const void *value, size_t len)
@@ -188,7 +188,7 @@ void nft_match_other_interface(struct nft *nft)
 
 void nft_match_hop_limit(struct nft *nft, enum nft_range_ops op, uint8_t min, uint8_t max)
 {
-    load_network(nft, nft->ip->hop_limit, 1);
+    nft_load_network(nft, nft->ip->hop_limit, 1);
     if (min == max && op == NFT_RANGE_EQ) {
         nft_compare(nft, NFT_CMP_EQ, min, 1);
         return;

@@ -84,11 +84,21 @@ static bool is_table_fresh(const struct sharing *share, uint64_t now_ms)
     return share->table.count > 0 && now_ms < share->table_ms + SHARE_MEMORY_MS;
 }
 
+bool share_is_stale(const struct sharing *share, uint64_t now_ms)
+{
+    uint64_t wait_ms = 3 * REPEAT_MS + claim_timing_of(share->local.detection_ms).silence_ms;
+    return share->table.spread.port_count > 0 && !share_is_author(share) &&
+           now_ms >= share->table_ms + wait_ms;
+}
+
 bool share_is_involved(const struct sharing *share, uint64_t now_ms)
 {
     bool has_row = share_table_find(&share->table, share->self) != NULL;
     bool is_fresh = is_table_fresh(share, now_ms);
-    if (is_fresh && share->local.offer.weight > 0) {
+    const struct share_offer *offer = &share->local.offer;
+    /* A router may send packets to a drained node too. */
+    if ((is_fresh && offer->weight > 0) ||
+        (offer->is_multipath && offer->is_able && share->table.count > 0)) {
         return true;
     }
     return share->local.has_address &&
@@ -140,6 +150,7 @@ static void send_report(struct sharing *share, bool is_pausing)
         .has_rules = local->has_rules,
         .is_pausing = is_pausing,
         .used = share->used,
+        .health = local->health,
     };
     uint8_t message[BODY_AT + SHARE_REPORT_BYTES_MAX];
     put_be64(message, share->key);

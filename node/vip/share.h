@@ -4,7 +4,7 @@
  * Only the holder writes the table. The other nodes report which version they have installed, and
  * in which buckets they may have connections. The holder takes the next step of a planned change
  * only when every row has the current version, and any mix of two adjacent versions reaches every
- * connection. Only the buckets of a silent node move without that wait.
+ * connection. A silent node loses its buckets without that wait, and no step waits for it.
  *
  * A Failover address has a table only while former holders have connections. It spreads no ports.
  *
@@ -27,12 +27,16 @@ enum {
 /* What the control thread knows about this node. */
 struct share_offer {
     bool is_shared;
+    bool is_multipath;
+    bool is_able;    /* to hold the address, even if it is drained */
     uint32_t weight; /* 0: it wants no new connections */
     struct addr addr;
     uint64_t shards;
     struct steer_udp_routes udp_routes;
     struct steer_spread spread;
-    uint32_t required_ports; /* the first ones, without which a node gets no share */
+    uint32_t required_ports;          /* the first ones, without which a node gets no share */
+    struct symptom_evidence evidence; /* the load, and the symptoms that need traffic */
+    uint64_t evidence_ms;
 };
 
 /* The buckets in which the kernel has listed connections. */
@@ -49,12 +53,36 @@ struct share_local {
     uint32_t detection_ms; /* 0: the default */
     bool has_address;
     bool has_rules;
+    struct share_health health;
+};
+
+/* The course of a row's symptom. */
+struct share_case {
+    unsigned suspicion; /* rises in each review in which the node stands out, and falls otherwise */
+    unsigned relapses;
+    uint64_t until_ms; /* its weight falls until then, and rises afterwards */
+    uint64_t raised_ms;
+    bool was_sound; /* before any weight was taken out */
+};
+
+enum { SHARE_LOAD_REVIEWS = 6 }; /* after which the loads reflect a change of the weights */
+
+/* The holder's state of share_review. */
+struct share_reviews {
+    uint64_t due_ms;
+    uint64_t removed[SHARE_LOAD_REVIEWS];        /* weight, the newest first */
+    struct symptom_rate baseline[SYMPTOM_COUNT]; /* of the rows that were sound */
+    unsigned harmful; /* consecutive reviews in which they were worse than that */
+    unsigned retreats;
+    uint64_t retreat_until_ms;   /* no weight is taken out until then */
+    uint64_t inherited_until_ms; /* a symptom of the holder until then came with the address */
 };
 
 /* The holder's knowledge of a row. */
 struct share_peer {
     uint64_t id;
     uint64_t heard_ms;      /* when it last confirmed the current table */
+    uint64_t answered_ms;   /* when a probe last reached it */
     uint64_t pause_ms;      /* reports until then may have been sent before it announced a pause */
     uint64_t open_ms;       /* when it last listened on all spread ports */
     uint64_t probed_ms;     /* since when probes have had the chance to succeed */
@@ -63,6 +91,7 @@ struct share_peer {
     struct bucket_set passed; /* ports, by the last probe */
     struct bucket_set failed;
     struct share_report report;
+    struct share_case course;
 };
 
 /* The caller sets the first five members, and the rest starts as zero. */
@@ -85,6 +114,7 @@ struct sharing {
     uint64_t poll_ms;
     uint64_t ports_ms; /* when the holder's ports last changed */
     uint64_t alone_ms; /* when the holder last had no working path to any node */
+    struct share_reviews reviews;
     struct share_peer peers[SHARE_ROWS_MAX];
     uint8_t pages[SHARE_TABLE_BYTES_MAX]; /* of the table that is arriving */
 };
@@ -108,6 +138,8 @@ void share_leave(struct sharing *share, bool returns);
 
 /* Whether packets may be passed to this node, so that it needs the address and the rules. */
 bool share_is_involved(const struct sharing *share, uint64_t now_ms);
+/* Whether the table of a shared address has stopped arriving. */
+bool share_is_stale(const struct sharing *share, uint64_t now_ms);
 /* Whether the state can be freed. */
 bool share_is_over(const struct sharing *share, uint64_t now_ms);
 uint32_t share_interval_ms(const struct sharing *share);
@@ -133,10 +165,20 @@ void share_remove_node(struct sharing *share, uint64_t id, uint64_t now_ms);
 /* Sends the table again to the rows that are late. */
 void share_poll(struct sharing *share, uint64_t now_ms);
 
+/* The node must have a row in share->table. */
+struct share_peer *share_peer_of(struct sharing *share, uint64_t id, uint64_t now_ms);
+
 static inline bool share_is_author(const struct sharing *share)
 {
     return share->local.holder == share->self && share->table.version.author == share->self;
 }
+
+/* ---- share_review.c ---- */
+
+/* Compares the nodes' health, and updates the diagnoses in `next`, which has no new rows. */
+void share_review(struct sharing *share, struct share_table *next, uint64_t now_ms);
+/* This node takes the address over. `former` is the previous holder's row, or NULL. */
+void share_review_begin(struct sharing *share, const struct share_row *former, uint64_t now_ms);
 
 /* ---- share_ports.c ---- */
 

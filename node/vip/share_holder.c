@@ -12,7 +12,8 @@
 
 enum {
     OUTAGE_MS = 30000,   /* of all paths together, which open connections can survive */
-    KEEPER_MIN_MS = 700, /* a shorter freeze cuts no connection, as with a holder */
+    KEEPER_MIN_MS = 700, /* a shorter freeze moves no UDP flow */
+    ABSENCE_MS = 4000,   /* for which TCP connections then still wait for their node */
     /* Nodes are probed in turns, so a failure of all paths shows up to two cycles later for some.
      */
     KEEPER_FAILED_PROBES = 3,
@@ -31,8 +32,7 @@ static void publish(struct sharing *share, struct share_table *next, uint64_t no
     }
 }
 
-/* The node must have a row in share->table. */
-static struct share_peer *peer_of(struct sharing *share, uint64_t id, uint64_t now_ms)
+struct share_peer *share_peer_of(struct sharing *share, uint64_t id, uint64_t now_ms)
 {
     for (size_t i = 0; i < SHARE_ROWS_MAX; i++) {
         if (share->peers[i].id == id) {
@@ -65,6 +65,13 @@ static struct share_row *force_row(struct share_table *table, uint64_t id, uint6
     return row != NULL ? row : share_table_add(table, id);
 }
 
+static void silence(struct share_row *row, bool is_absent)
+{
+    row->state = SHARE_SILENT;
+    row->owns = (struct bucket_set){0};
+    row->is_absent |= is_absent;
+}
+
 void share_take(struct sharing *share, uint64_t from, enum share_handover how, uint64_t now_ms)
 {
     struct share_table next = share->table;
@@ -74,13 +81,19 @@ void share_take(struct sharing *share, uint64_t from, enum share_handover how, u
         if (row->state == SHARE_NO_PASSING) { /* the fault may have been the former holder's */
             row->state = SHARE_PROBING;
         }
+        bool has_failed = how == SHARE_FROM_FAILED && row->id == from && from != share->self;
+        /* A silent node would return new UDP flows to the former holder. */
+        if (has_failed || (row->state == SHARE_SILENT && next.version.author != share->self)) {
+            silence(row, true);
+        }
         /* An old release passes nothing on, so only one such node can be reached. */
-        if ((how == SHARE_FROM_FAILED && row->id == from && from != share->self) ||
+        if ((has_failed && next.spread.port_count == 0) ||
             (how == SHARE_FROM_OLD_RELEASE && row->state == SHARE_OLD_RELEASE)) {
             share_table_remove(&next, row);
         }
     }
-    (void)force_row(&next, share->self, from);
+    struct share_row *own = force_row(&next, share->self, from);
+    own->is_absent = false;
     if (how != SHARE_FROM_FAILED) {
         struct share_row *row = force_row(&next, from, share->self);
         bucket_set_add(&row->keeps, STEER_REST);
@@ -95,6 +108,7 @@ void share_take(struct sharing *share, uint64_t from, enum share_handover how, u
     next.spread.seed = (uint32_t)share->key;
     next.epoch++;
     memset(share->peers, 0, sizeof(share->peers));
+    share_review_begin(share, share_table_find(&next, from), now_ms);
     share->tick_ms = now_ms;
     publish(share, &next, now_ms);
 }
@@ -117,7 +131,7 @@ void share_take_report(struct sharing *share, uint64_t from, const struct share_
     }
     const struct share_row *row = share_table_find(&share->table, from);
     if (row != NULL && report->is_pausing) {
-        peer_of(share, from, now_ms)->pause_ms = now_ms + share_interval_ms(share);
+        share_peer_of(share, from, now_ms)->pause_ms = now_ms + share_interval_ms(share);
     }
     if (!share_version_equal(&report->version, &share->table.version)) {
         if (row == NULL) {
@@ -141,7 +155,7 @@ void share_take_report(struct sharing *share, uint64_t from, const struct share_
         bucket_set_merge(&added->keeps, &report->used);
         publish(share, &next, now_ms);
     }
-    struct share_peer *peer = peer_of(share, from, now_ms);
+    struct share_peer *peer = share_peer_of(share, from, now_ms);
     if (!share_version_equal(&peer->report.version, &report->version)) {
         share->due_ms = 0;
     }
@@ -167,10 +181,16 @@ void share_probed(struct sharing *share, uint64_t id, const struct steer_verdict
 {
     struct share_table next = share->table;
     struct share_row *row = share_table_find(&next, id);
-    if (!share_is_author(share) || row == NULL || row->state > SHARE_NO_REPLY) {
+    if (!share_is_author(share) || row == NULL) {
         return;
     }
-    struct share_peer *peer = peer_of(share, id, now_ms);
+    struct share_peer *peer = share_peer_of(share, id, now_ms);
+    if (verdict->path != STEER_PATH_NO_PASSING && verdict->silent_ms < STEER_PROBE_VALID_MS) {
+        peer->answered_ms = now_ms - verdict->silent_ms;
+    }
+    if (row->state > SHARE_NO_REPLY) {
+        return;
+    }
     enum share_state path = judge_path(share, verdict);
     if (path == SHARE_ACTIVE && row->state > SHARE_PROBING) {
         row->state = SHARE_PROBING;
@@ -205,7 +225,7 @@ void share_poll(struct sharing *share, uint64_t now_ms)
 {
     for (size_t i = 0; i < share->table.count; i++) {
         const struct share_row *row = &share->table.rows[i];
-        const struct share_peer *peer = peer_of(share, row->id, now_ms);
+        const struct share_peer *peer = share_peer_of(share, row->id, now_ms);
         if (is_reporter(share, row) &&
             (!share_version_equal(&peer->report.version, &share->table.version) ||
              now_ms > peer->heard_ms + share_interval_ms(share) * 5 / 4)) {
@@ -248,6 +268,9 @@ static void follow_report(const struct sharing *share, struct share_row *row,
 {
     row->state = judge_report(share, row, peer, now_ms);
     row->weight = peer->report.weight;
+    row->is_absent = false;
+    row->is_filtered = peer->report.health.is_filtered;
+    row->mtu = peer->report.health.mtu;
     if (addr_compare(&row->addr, &peer->report.addr) != 0) {
         row->addr = peer->report.addr;
         peer->probed_ms = now_ms; /* no probe of this address can have succeeded yet */
@@ -283,45 +306,45 @@ static bool seems_isolated(struct sharing *share, uint64_t detection_ms, uint64_
     for (size_t i = 0; i < share->table.count; i++) {
         const struct share_row *row = &share->table.rows[i];
         if (is_reporter(share, row) &&
-            now_ms < peer_of(share, row->id, now_ms)->heard_ms + detection_ms) {
+            now_ms < share_peer_of(share, row->id, now_ms)->heard_ms + detection_ms) {
             return false;
         }
     }
     return share->table.count > 2;
 }
 
-/* Returns whether all rows have the current table. */
+/* Returns whether all rows have the current table, except the silent ones. */
 static bool follow_peers(struct sharing *share, struct share_table *next, uint64_t now_ms)
 {
     struct claim_timing timing = claim_timing_of(share->local.detection_ms);
     uint64_t detection_ms = timing.silence_ms + timing.check_ms;
     uint64_t keeper_ms = MAX(detection_ms * 3 / 2, (uint64_t)KEEPER_MIN_MS);
     keeper_ms += seems_isolated(share, detection_ms, now_ms) ? SHARE_PATIENCE_MS : 0;
+    uint64_t absence_ms = next->spread.port_count > 0 ? ABSENCE_MS : 0;
     bool is_confirmed = true;
     for (size_t i = next->count; i-- > 0;) {
         struct share_row *row = &next->rows[i];
         if (row->id == share->self) {
             continue;
         }
-        struct share_peer *peer = peer_of(share, row->id, now_ms);
+        struct share_peer *peer = share_peer_of(share, row->id, now_ms);
         uint64_t since_ms = peer->heard_ms;
         if (row->state == SHARE_OLD_RELEASE) {
             since_ms += SHARE_MEMORY_MS;
         } else if (peer->heard_ms < peer->pause_ms || next->spread.port_count == 0) {
             since_ms += SHARE_PATIENCE_MS;
         }
-        if (now_ms >= since_ms + keeper_ms) {
+        uint64_t absent_ms = MAX(since_ms, peer->answered_ms) + keeper_ms;
+        if (now_ms >= absent_ms + absence_ms) {
             share_table_remove(next, row);
             is_confirmed = false;
         } else if (row->state == SHARE_OLD_RELEASE) {
             continue;
         } else if (now_ms >= since_ms + detection_ms) {
-            row->state = SHARE_SILENT;
-            row->owns = (struct bucket_set){0};
-            is_confirmed = false;
+            silence(row, now_ms >= absent_ms);
         } else if (share_version_equal(&peer->report.version, &next->version)) {
             follow_report(share, row, peer, now_ms);
-        } else {
+        } else if (row->state != SHARE_SILENT) {
             is_confirmed = false;
         }
     }
@@ -348,7 +371,7 @@ static bool change_ports(struct sharing *share, struct share_table *next, uint64
             bucket_set_fill(&next->rows[i].keeps);
             is_prepared = false;
         }
-        struct share_peer *peer = peer_of(share, next->rows[i].id, now_ms);
+        struct share_peer *peer = share_peer_of(share, next->rows[i].id, now_ms);
         if (next->spread.port_count == 0) { /* so far, it has reported less often, unprobed */
             peer->heard_ms = peer->probed_ms = now_ms;
         }
@@ -372,11 +395,11 @@ static void take_step(struct sharing *share, struct share_table *next, uint64_t 
     for (size_t i = next->count; i-- > 0;) {
         struct share_row *row = &next->rows[i];
         bool is_self = row->id == share->self;
-        if (row->state == SHARE_OLD_RELEASE ||
+        if (row->state == SHARE_OLD_RELEASE || row->state == SHARE_SILENT ||
             (row->state == SHARE_NO_PASSING && bucket_set_count(&row->keeps) == 0)) {
             continue;
         }
-        row->keeps = is_self ? share->used : peer_of(share, row->id, now_ms)->report.used;
+        row->keeps = is_self ? share->used : share_peer_of(share, row->id, now_ms)->report.used;
         bucket_set_merge(&row->keeps, &row->owns);
         if (!is_self && row->weight == 0 && bucket_set_count(&row->keeps) == 0) {
             share_table_remove(next, row);
@@ -411,8 +434,12 @@ void share_tick(struct sharing *share, uint64_t now_ms)
     next.version.term = local->term;
     own->addr = local->offer.addr;
     own->weight = local->offer.weight;
+    own->is_filtered = local->health.is_filtered;
+    own->mtu = local->health.mtu;
+    next.is_multipath = local->offer.is_multipath;
     own->state = local->has_rules ? SHARE_ACTIVE : SHARE_NO_RULES;
     bool is_confirmed = follow_peers(share, &next, now_ms) && local->has_rules;
+    share_review(share, &next, now_ms);
     publish(share, &next, now_ms);
     if (is_confirmed && next.version.counter == counter) {
         take_step(share, &next, now_ms);

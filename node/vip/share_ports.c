@@ -34,6 +34,7 @@ uint64_t share_required_digest(const struct share_offer *offer)
 {
     struct steer_spread required = offer->spread;
     required.port_count = offer->required_ports;
+    required.is_by_client = false; /* the holder decides that */
     return share_ports_digest(&required);
 }
 
@@ -102,7 +103,8 @@ struct steer_spread share_ports_judge(const struct sharing *share, struct share_
             peers[count++] = &share->peers[i];
         }
     }
-    struct steer_spread spread = {.seed = next->spread.seed};
+    struct steer_spread spread = {.seed = next->spread.seed,
+                                  .is_by_client = share->local.offer.spread.is_by_client};
     for (size_t i = 0; i < next->port_count; i++) {
         struct share_port verdict = {.port = next->ports[i].port, .state = SHARE_ACTIVE};
         for (size_t k = 0; i >= share->local.offer.required_ports && k < count; k++) {

@@ -34,7 +34,7 @@ size_t bucket_set_count(const struct bucket_set *set)
 
 uint64_t share_ports_digest(const struct steer_spread *spread)
 {
-    uint64_t digest = 0;
+    uint64_t digest = spread->is_by_client;
     for (size_t i = 0; i < spread->port_count; i++) {
         digest += hash_sip64((uint64_t)spread->ports[i].more << 16 | spread->ports[i].number,
                              spread->ports[i].protocol, "", 0);
@@ -74,6 +74,25 @@ size_t share_row_buckets(const struct share_row *row)
     return bucket_set_count(&row->owns) - bucket_set_has(&row->owns, STEER_REST);
 }
 
+bool share_row_is_bad_entry(const struct share_row *row)
+{
+    const struct share_diagnosis *diagnosis = &row->diagnosis;
+    if (diagnosis->symptom == SYMPTOM_NONE || diagnosis->restraint == SHARE_OF_HOLDER) {
+        return false;
+    }
+    /* The later symptoms do not affect passed packets, and a former holder's quota is larger. */
+    return diagnosis->symptom < SYMPTOM_STARVED || diagnosis->reduction >= SHARE_STEPS - 1;
+}
+
+bool share_table_has_good_entry(const struct share_table *table)
+{
+    bool found = false;
+    for (size_t i = 0; i < table->count; i++) {
+        found |= share_row_buckets(&table->rows[i]) > 0 && !share_row_is_bad_entry(&table->rows[i]);
+    }
+    return found;
+}
+
 /* Returns the index of the row, or table->count. */
 static size_t owner_of(const struct share_table *table, size_t bucket)
 {
@@ -97,7 +116,8 @@ static void set_owner(struct share_table *table, size_t bucket, struct share_row
 
 static uint64_t weight_of(const struct share_row *row)
 {
-    return row->state == SHARE_ACTIVE ? row->weight : 0;
+    uint64_t steps = (uint64_t)(SHARE_STEPS - row->diagnosis.reduction);
+    return row->state == SHARE_ACTIVE ? row->weight * steps : 0;
 }
 
 /*
@@ -112,7 +132,8 @@ static bool count_deficits(const struct share_table *table, int ret_deficits[SHA
     for (size_t i = 0; i < table->count; i++) {
         others += &table->rows[i] != holder ? weight_of(&table->rows[i]) : 0;
     }
-    uint64_t divisor = (100 - PASSING_PERCENT) * others + 100 * weight_of(holder);
+    uint64_t passing = table->is_multipath ? 0 : PASSING_PERCENT;
+    uint64_t divisor = (100 - passing) * others + 100 * weight_of(holder);
     uint64_t passed = others > 0 ? others * 100 * STEER_BUCKETS / divisor : 0;
     passed = MIN(passed, (uint64_t)STEER_BUCKETS);
     uint64_t sum = 0;

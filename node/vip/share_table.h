@@ -8,12 +8,14 @@
 #define SKEIN_NODE_VIP_SHARE_TABLE_H
 
 #include "node/vip/steer.h"
+#include "node/vip/symptom.h"
 
 enum {
     SHARE_ROWS_MAX = STEER_NODES_MAX - 1, /* a plan also lists a node that has no row */
     SHARE_NODES_MAX = SHARE_ROWS_MAX - 1, /* leaves a row for the next holder */
     SHARE_TABLE_BYTES_MAX = 6144,
-    SHARE_REPORT_BYTES_MAX = 160,
+    SHARE_REPORT_BYTES_MAX = 224,
+    SHARE_STEPS = 8, /* in which a node with a symptom loses its weight */
 };
 
 /* Also holds indexes into share_table.ports. */
@@ -51,6 +53,22 @@ enum share_state {
     SHARE_STATE_COUNT,
 };
 
+/* Why a node keeps more weight than its symptom calls for. The numbers are part of the encoding. */
+enum share_restraint {
+    SHARE_UNRESTRAINED = 0,
+    SHARE_NO_ROOM,   /* the other nodes could not take its clients */
+    SHARE_COMMON,    /* most nodes have the symptom */
+    SHARE_OF_HOLDER, /* it came with the address from the previous holder */
+    SHARE_RESTRAINT_COUNT,
+};
+
+struct share_diagnosis {
+    enum symptom symptom;
+    uint8_t percent;   /* of its trials that have failed */
+    uint8_t reduction; /* of its weight, up to SHARE_STEPS */
+    enum share_restraint restraint;
+};
+
 struct share_row {
     uint64_t id;
     struct addr addr; /* on the interface of the virtual address; unset: its cluster address */
@@ -59,6 +77,10 @@ struct share_row {
     uint32_t weight;
     struct bucket_set owns;
     struct bucket_set keeps; /* includes `owns` */
+    bool is_absent;          /* SHARE_SILENT, and its kernel has stopped answering too */
+    bool is_filtered;        /* its firewall drops the packets that it passes on */
+    uint16_t mtu;            /* see steer_link_mtu */
+    struct share_diagnosis diagnosis;
 };
 
 /* A port of the holder. It is spread while its state is SHARE_ACTIVE. */
@@ -78,10 +100,20 @@ struct share_table {
     struct share_version version;
     uint32_t epoch; /* changes whenever new connections may go to other nodes than before */
     struct steer_spread spread;
+    bool is_multipath; /* all nodes receive packets from clients, and pass them on */
     size_t port_count;
     struct share_port ports[STEER_PORTS_MAX];
     size_t count;                          /* 0: there is no table */
     struct share_row rows[SHARE_ROWS_MAX]; /* ascending IDs */
+};
+
+/* What a node has measured. All zero is unknown, as for release 0.5. */
+struct share_health {
+    struct symptom_evidence evidence;
+    uint16_t mtu;
+    bool is_filtered;
+    bool reaches_holder;  /* its probes pass on all required ports */
+    uint16_t holder_port; /* one on which they fail, or 0 */
 };
 
 /* What a node tells the holder. */
@@ -96,6 +128,7 @@ struct share_report {
     bool is_pausing; /* an upgrade in place interrupts its reports */
     struct bucket_set used;
     struct bucket_set open; /* the ports of the table on which it listens */
+    struct share_health health;
 };
 
 static inline bool share_version_equal(const struct share_version *a, const struct share_version *b)
@@ -115,6 +148,11 @@ void share_table_remove(struct share_table *table, struct share_row *row);
 
 /* Owned buckets, without STEER_REST. */
 size_t share_row_buckets(const struct share_row *row);
+
+/* Whether clients' packets should enter the tier at other nodes, because of the row's symptom. */
+bool share_row_is_bad_entry(const struct share_row *row);
+/* Whether a row that owns buckets is no bad entry. */
+bool share_table_has_good_entry(const struct share_table *table);
 
 /* Gives STEER_REST to the author, and each bucket without an owner to a node that has too few. */
 void share_table_assign_vacant(struct share_table *table);

@@ -78,6 +78,36 @@ static void code_buckets(struct codec *codec, struct bucket_set *set)
     codec->is_invalid |= set->bytes[STEER_REST / 8] > 1;
 }
 
+static void code_flag(struct codec *codec, bool *flag)
+{
+    *flag = code_number(codec, *flag, 1) != 0;
+}
+
+/* Release 0.5 ends its messages here, and ignores what follows. */
+static bool has_more(const struct codec *codec)
+{
+    return codec->writes || codec->at < codec->len;
+}
+
+static void code_table_extension(struct codec *codec, struct share_table *table)
+{
+    code_flag(codec, &table->spread.is_by_client);
+    code_flag(codec, &table->is_multipath);
+    for (size_t i = 0; i < table->count; i++) {
+        struct share_row *row = &table->rows[i];
+        struct share_diagnosis *diagnosis = &row->diagnosis;
+        code_flag(codec, &row->is_absent);
+        code_flag(codec, &row->is_filtered);
+        row->mtu = (uint16_t)code_number(codec, row->mtu, UINT16_MAX);
+        diagnosis->symptom =
+            (enum symptom)code_number(codec, diagnosis->symptom, SYMPTOM_COUNT - 1);
+        diagnosis->percent = (uint8_t)code_number(codec, diagnosis->percent, 100);
+        diagnosis->reduction = (uint8_t)code_number(codec, diagnosis->reduction, SHARE_STEPS);
+        diagnosis->restraint = (enum share_restraint)code_number(codec, diagnosis->restraint,
+                                                                 SHARE_RESTRAINT_COUNT - 1);
+    }
+}
+
 static void code_table(struct codec *codec, struct share_table *table)
 {
     struct steer_spread *spread = &table->spread;
@@ -106,6 +136,28 @@ static void code_table(struct codec *codec, struct share_table *table)
         code_buckets(codec, &row->owns);
         code_buckets(codec, &row->keeps);
     }
+    if (has_more(codec)) {
+        code_table_extension(codec, table);
+    }
+}
+
+static void code_rate(struct codec *codec, struct symptom_rate *rate)
+{
+    rate->trials = (uint16_t)code_number(codec, rate->trials, STEER_BUCKETS);
+    rate->percent = (uint8_t)code_number(codec, rate->percent, 100);
+}
+
+static void code_health(struct codec *codec, struct share_health *health)
+{
+    health->mtu = (uint16_t)code_number(codec, health->mtu, UINT16_MAX);
+    code_flag(codec, &health->is_filtered);
+    code_flag(codec, &health->reaches_holder);
+    health->holder_port = (uint16_t)code_number(codec, health->holder_port, UINT16_MAX);
+    health->evidence.load = (uint8_t)code_number(codec, health->evidence.load, 100);
+    for (size_t i = SYMPTOM_NONE + 1; i < SYMPTOM_COUNT; i++) {
+        code_rate(codec, &health->evidence.measures[i].recent);
+        code_rate(codec, &health->evidence.measures[i].longer);
+    }
 }
 
 static void code_report(struct codec *codec, struct share_report *report)
@@ -115,11 +167,14 @@ static void code_report(struct codec *codec, struct share_report *report)
     report->weight = (uint32_t)code_number(codec, report->weight, UINT32_MAX);
     report->ports = code_number(codec, report->ports, UINT64_MAX);
     report->shards = code_number(codec, report->shards, UINT64_MAX);
-    report->has_address = code_number(codec, report->has_address, 1) != 0;
-    report->has_rules = code_number(codec, report->has_rules, 1) != 0;
-    report->is_pausing = code_number(codec, report->is_pausing, 1) != 0;
+    code_flag(codec, &report->has_address);
+    code_flag(codec, &report->has_rules);
+    code_flag(codec, &report->is_pausing);
     code_buckets(codec, &report->used);
     code_buckets(codec, &report->open);
+    if (has_more(codec)) {
+        code_health(codec, &report->health);
+    }
 }
 
 /* The rows ascend, the author has one, and each bucket has exactly one owner, which keeps it. */

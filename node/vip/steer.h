@@ -23,6 +23,7 @@ enum {
     STEER_BUCKETS = 256,
     STEER_REST = STEER_BUCKETS, /* one more bucket, for TCP on the ports that are not spread */
     STEER_FDS = 3,
+    STEER_CLIENT_BYTES_MAX = 8,
     STEER_SIBLINGS_MAX = 3,
     STEER_FLOW_IDLE_MS = 30000,
     STEER_FLOW_GROUPS = 16,
@@ -43,7 +44,7 @@ static inline bool steer_port_covers(struct steer_port whole, struct steer_port 
 /* Decides the bucket of a packet. Without ports, only STEER_REST is used. */
 struct steer_spread {
     uint32_t seed;
-    bool is_by_client; /* the hash leaves out the client's port */
+    bool is_by_client; /* the hash has only the client's address, or its IPv6 /64 */
     uint32_t port_count;
     struct steer_port ports[STEER_PORTS_MAX];
 };

@@ -14,7 +14,7 @@ static uint32_t rotate(uint32_t value, unsigned bits)
     return value << bits | value >> (32 - bits);
 }
 
-/* For one, two, four or five words. */
+/* For one, two or five words. */
 static uint32_t jhash(const uint32_t *words, uint32_t count, uint32_t seed)
 {
     static const uint8_t mix_bits[] = {4, 6, 8, 16, 19, 4};
@@ -47,7 +47,9 @@ size_t steer_bucket_of(const struct steer_spread *spread, const struct addr *cli
             uint32_t words[5] = {0};
             uint32_t count = ip.len / 4U;
             memcpy(words, ip.addr, ip.len);
-            if (!spread->is_by_client) {
+            if (spread->is_by_client) {
+                count = MIN(count, STEER_CLIENT_BYTES_MAX / 4U);
+            } else {
                 put_be16(&words[count++], addr_port(client));
             }
             return (size_t)((uint64_t)jhash(words, count, spread->seed) * STEER_BUCKETS >> 32);

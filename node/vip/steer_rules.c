@@ -94,10 +94,14 @@ static void load_flow(struct nft *nft)
 static void load_bucket(const struct builder *builder, bool is_error, uint32_t offset)
 {
     struct nft *nft = builder->nft;
+    size_t len = nft->ip->address_len;
+    if (builder->plan->spread.is_by_client) {
+        len = MIN(len, (size_t)STEER_CLIENT_BYTES_MAX);
+    }
     if (is_error) {
-        nft_load_transport(nft, ICMP_HEADER_LEN + nft->ip->destination, nft->ip->address_len);
+        nft_load_transport(nft, ICMP_HEADER_LEN + nft->ip->destination, len);
     } else {
-        nft_load_source(nft);
+        nft_load_network(nft, nft->ip->source, len);
     }
     if (!builder->plan->spread.is_by_client) {
         nft_load_transport(nft, is_error ? ICMP_HEADER_LEN + nft->ip->len + 2 : 0, 2);

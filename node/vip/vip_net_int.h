@@ -71,6 +71,8 @@ struct anycast_address {
     bool is_new;                    /* what else may have put it on the interface is unchecked */
     bool holds;
     bool has_route;
+    bool keeps_route;  /* for anycast_steer */
+    uint64_t route_ms; /* when to add it again, since the guard removes it after a stall */
     uint64_t linger_until_ms;
     uint64_t retry_ms;
     char problem[ANYCAST_PROBLEM_MAX];

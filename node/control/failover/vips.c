@@ -138,6 +138,7 @@ static void vips_free(void *self)
     beat_report_free(vips->report);
     beat_keys_free(vips->keys);
     mem_free(vips->risk);
+    mem_free(vips->samples);
     recovery_free(vips->recovery);
     leftovers_free(vips->leftovers);
     mem_free(vips);
@@ -325,7 +326,8 @@ static bool needs_query(const struct vips *vips, const struct vip_entry *entry, 
         return true;
     }
     if (view != NULL) {
-        return (!entry->is_shared && !entry->view.holds) || vips_keeps_other_buckets(vips, view);
+        return (!entry->is_shared && !entry->view.holds) || view->is_stale ||
+               vips_keeps_other_buckets(vips, view);
     }
     return entry->view.holds ? vips->set.count > 1 : state->use != ADDRESS_IDLE;
 }
@@ -399,8 +401,9 @@ static void post_world(struct vips *vips, bool serving, uint64_t now_ms)
     recovery_withhold(vips, world);
     vips_add_offers(vips, world, now_ms);
     vips_add_anycast(vips, world, now_ms);
-    beat_thread_world_mt(vips->thread, world);
     vips->world_cost_ms = thread_cpu_ms() - began_ms;
+    vips_add_evidence(vips, world, now_ms); /* it has its own interval */
+    beat_thread_world_mt(vips->thread, world);
     query_connections(vips, time_mono_ms());
 }
 

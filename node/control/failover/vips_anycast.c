@@ -29,7 +29,8 @@ bool vips_is_last_holder(const struct vips *vips, const struct vip_entry *entry)
 
 bool vips_is_bridging(const struct vips *vips, const struct vip_entry *entry, uint64_t now_ms)
 {
-    return !entry->anycast && vips->withdraw_ms == 0 && now_ms < entry->state.bridge_until_ms &&
+    return !entry->anycast && !entry->is_multipath && vips->withdraw_ms == 0 &&
+           now_ms < entry->state.bridge_until_ms &&
            (entry->view.owner == 0 ||
             (vips->control->settings->vip_command.count > 0 && vips_owner_is_gaining(vips, entry)));
 }
@@ -49,10 +50,13 @@ void vips_add_anycast(const struct vips *vips, struct beat_world *world, uint64_
     world->anycast = mem_array(vips->set.count + 1, sizeof(*world->anycast));
     for (size_t i = 0; i < vips->set.count; i++) {
         const struct vip_entry *entry = &vips->set.entries[i];
-        if (!entry->is_duplicate && !entry->is_reserved &&
-            (entry->anycast || entry->state.bridge_until_ms != 0)) {
+        if (!entry->is_duplicate && !entry->is_reserved && entry->is_multipath) {
             world->anycast[world->anycast_count++] = (struct anycast_request){
-                entry->addr, entry->key, should_hold(vips, entry, now_ms), !entry->anycast};
+                .address = entry->addr, .key = entry->key, .is_multipath = true};
+        } else if (!entry->is_duplicate && !entry->is_reserved &&
+                   (entry->anycast || entry->state.bridge_until_ms != 0)) {
+            world->anycast[world->anycast_count++] = (struct anycast_request){
+                entry->addr, entry->key, should_hold(vips, entry, now_ms), !entry->anycast, false};
         }
     }
 }
@@ -61,11 +65,14 @@ static void take_view(struct vips *vips, struct vip_entry *entry, const struct a
 {
     char ip[ADDR_TEXT_MAX];
     addr_format_ip(&entry->addr, ip);
-    if (view->holds != entry->view.holds) {
+    bool *holds = entry->anycast ? &entry->view.holds : &entry->state.is_announced;
+    if (view->holds != *holds) {
         log_info(view->holds ? "anycast address added" : "anycast address withdrawn",
                  "name=%s address=%s", entry->id, ip);
-        entry->view.holds = view->holds;
-        entry->since_wall_ms = view->holds ? time_wall_ms() : 0;
+        *holds = view->holds;
+        if (entry->anycast) {
+            entry->since_wall_ms = view->holds ? time_wall_ms() : 0;
+        }
         vips->withdrawn_ms = view->holds ? vips->withdrawn_ms : time_mono_ms();
         vips->facts_changed = vips->world_changed = true;
     }
@@ -83,7 +90,7 @@ void vips_take_anycast(struct vips *vips, const struct beat_report *report)
 {
     for (size_t i = 0; i < report->anycast_count; i++) {
         struct vip_entry *entry = vips_set_find(&vips->set, report->anycast[i].key);
-        if (entry != NULL && entry->anycast && !entry->is_reserved) {
+        if (entry != NULL && (entry->anycast || entry->is_multipath) && !entry->is_reserved) {
             take_view(vips, entry, &report->anycast[i]);
         }
     }

@@ -58,6 +58,7 @@ static void publish_entry(struct vips *vips, const struct vip_entry *entry)
     Skein__Facts__VipFact fact = SKEIN__FACTS__VIP_FACT__INIT;
     fact.has_able = fact.able = entry->able;
     fact.has_yields = fact.yields = entry->state.yields;
+    fact.has_announced = fact.announced = entry->state.is_announced;
     fact.has_gateway = entry->state.gateway != GATEWAY_FINE;
     fact.gateway = entry->state.gateway;
     fact.has_preferred = fact.preferred = entry->preferred;
@@ -148,6 +149,7 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
         .able = fact->able,
         .is_unselected = vip_fact_is_unselected(fact),
         .yields = fact->yields,
+        .is_announced = fact->announced,
         .gateway = fact->gateway,
         .holds = fact->holds,
         .term = fact->term,

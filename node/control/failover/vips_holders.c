@@ -318,8 +318,11 @@ void vips_follow_fitness(struct vips *vips, const struct fitness_input *input, b
     for (size_t i = 0; i < vips->set.count; i++) {
         struct vip_entry *entry = &vips->set.entries[i];
         struct fitness_duty duty = duty_of(vips->control->core, entry);
-        bool yields = entry->able && fitness_has_substitute(input, &duty);
-        has_changed |= yields != entry->state.yields;
+        bool is_unfit = entry->able && fitness_has_substitute(input, &duty);
+        vips_add_symptom(vips, entry, &duty);
+        bool yields = is_unfit || (entry->able && fitness_has_substitute(input, &duty));
+        has_changed |= yields != entry->state.yields || is_unfit != entry->state.is_unfit;
+        entry->state.is_unfit = is_unfit;
         entry->state.yields = yields;
     }
     vips->facts_changed |= has_changed;

@@ -36,6 +36,8 @@ struct vip_entry_state {
     uint64_t bridge_until_ms; /* its mode was Anycast; it stays on `lo` until then; 0: it was not */
     struct fitness_duty duty; /* its peers are the other able members, as of the last survey */
     bool yields;              /* a fitter node can hold it */
+    bool is_unfit;     /* that is so even without a symptom, whose effect on the share is bounded */
+    bool is_announced; /* a multipath address is on `lo` */
     enum gateway_state gateway;
     uint64_t cut_ms;                  /* when `gateway` last became worse */
     struct gateway_evidence evidence; /* for `gateway` */
@@ -60,6 +62,8 @@ struct vip_entry {
     uint64_t detection_ms; /* 0: unset */
     bool anycast;
     bool is_shared;
+    bool is_by_client;
+    bool is_multipath;
     bool is_duplicate; /* an older object has the address */
     bool is_reserved;  /* a member or the network needs the address; see vips_reserved.c */
     bool is_routed;    /* it is written as /32 or /128 */
@@ -183,6 +187,7 @@ struct vips {
     struct vips_memory memory;
     struct beat_report *report; /* the latest; NULL: none yet */
     struct vips_move *moves;
+    struct vips_samples *samples; /* NULL until an address is shared */
     bool objects_changed;
     bool world_changed;
     bool facts_changed;
@@ -229,6 +234,7 @@ struct vips_told {
     bool able;
     bool is_unselected;
     bool yields;
+    bool is_announced;
     uint32_t gateway;
     bool holds;
     uint64_t term;
@@ -253,7 +259,7 @@ const char *vips_member_name(const struct vips *vips, uint64_t id, char out[VIPS
 
 /* ---- vips_anycast.c ---- */
 
-/* Lists the anycast addresses in the world, and whether to hold each. */
+/* Lists the anycast and multipath addresses in the world. */
 void vips_add_anycast(const struct vips *vips, struct beat_world *world, uint64_t now_ms);
 void vips_take_anycast(struct vips *vips, const struct beat_report *report);
 bool vips_holds_anycast(const struct vips *vips);
@@ -282,6 +288,21 @@ void vips_share_problem(const struct vips *vips, const struct vip_entry *entry,
 void vips_share_warnings(const struct vips *vips, const struct vip_entry *entry,
                          struct claim_deaf deaf, Skein__VirtualAddressStatus *status);
 void vips_share_metrics(const struct vips *vips, struct buf *out);
+
+/* ---- vips_samples.c ---- */
+
+/* Completes the world's offers. */
+void vips_add_evidence(struct vips *vips, struct beat_world *world, uint64_t now_ms);
+
+/* ---- vips_symptoms.c ---- */
+
+/* Counts a symptom of this node like a failing link. */
+void vips_add_symptom(const struct vips *vips, const struct vip_entry *entry,
+                      struct fitness_duty *duty);
+/* Continues a sentence that begins with the node's name. NULL: it has no symptom. Use mem_free. */
+char *vips_diagnosis_text(const struct share_row *row);
+/* Describes a loss of echoes for which no node is to blame, or returns "". */
+const char *vips_common_loss_text(const struct beat_share_view *view);
 
 /* ---- vips_reserved.c ---- */
 

@@ -156,7 +156,9 @@ static bool visit_object(void *arg, const struct object *object)
     entry->anycast = spec->mode == SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Anycast;
     entry->is_shared = spec->mode == SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Shared;
     entry->key = entry->anycast ? vips_key_of_other_mode(entry->key) : entry->key;
-    entry->is_routed = has_host_prefix(entry, spec->address);
+    entry->is_by_client = spec->spread_by == SKEIN__VIRTUAL_ADDRESS_SPEC__SPREAD_BY__ClientAddress;
+    entry->is_multipath = entry->is_shared && spec->multipath;
+    entry->is_routed = entry->is_multipath || has_host_prefix(entry, spec->address);
     if (spec->has_quorum) {
         entry->quorum = spec->quorum == SKEIN__VIRTUAL_ADDRESS_SPEC__QUORUM__None
                             ? CLAIM_QUORUM_NONE
@@ -230,6 +232,11 @@ void vips_set_build(struct vips_set *set, struct objects *objects, const struct 
             set->entries[i].view = old->view;
             set->entries[i].since_wall_ms = old->since_wall_ms;
             set->entries[i].state = old->state;
+            if (old->is_multipath != set->entries[i].is_multipath) {
+                set->entries[i].state.is_announced = false;
+                set->entries[i].state.anycast_problem[0] = '\0';
+                set->entries[i].state.bridge_until_ms = 0;
+            }
         }
         old = vips_set_find(before, vips_key_of_other_mode(set->entries[i].key));
         if (old != NULL && old->anycast) {

@@ -11,6 +11,7 @@
 #include "node/control/ownership/routing_place.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy.h"
+#include "node/vip/nft.h"
 #include "node/vip/steer_probe.h"
 #include "proto/validate/validate.h"
 
@@ -213,6 +214,9 @@ static void make_offer(struct vips *vips, struct vip_entry *entry, bool is_ready
 {
     struct vip_entry_state *state = &entry->state;
     offer->is_shared = entry->is_shared && !entry->is_duplicate && is_within_limit(vips, entry);
+    offer->is_multipath = entry->is_multipath && !entry->is_duplicate;
+    offer->is_able = entry->able && offer->is_shared;
+    offer->spread.is_by_client = entry->is_by_client;
     const struct beat_share_view *view = vips_share_view(vips, entry->key);
     if (!offer->is_shared && (view == NULL || view->table.spread.port_count == 0)) {
         return;
@@ -231,7 +235,7 @@ static void make_offer(struct vips *vips, struct vip_entry *entry, bool is_ready
     state->port_count = list_ports(vips, &entry->addr, offer);
     objects_each(vips->control->objects, kind_by_name("UdpRoute"), NULL, list_udp_route,
                  &(struct route_listing){vips->control->routing, &entry->addr, offer});
-    if (offer->is_shared && is_ready && entry->able && !state->yields && state->port_count > 0 &&
+    if (offer->is_shared && is_ready && entry->able && !state->is_unfit && state->port_count > 0 &&
         offer->addr.sa.sa_family != AF_UNSPEC && !vips_is_bridging(vips, entry, now_ms)) {
         offer->weight = vips->control->settings->capacity;
     }
@@ -287,16 +291,26 @@ double vips_share_of(const struct vips *vips, const struct vip_entry *entry, uin
 }
 
 /* Returns NULL for the states that are intended or brief. Use mem_free. */
-static char *describe_state(const struct share_row *row)
+static char *describe_state(const struct share_table *table, const struct share_row *row)
 {
+    bool is_holder_filtered = share_table_find(table, table->version.author)->is_filtered;
+    if (row->is_filtered || (row->state == SHARE_NO_PASSING && is_holder_filtered)) {
+        return mem_printf("%s firewall drops the packets that it passes on; allow outgoing packets "
+                          "to the address",
+                          row->is_filtered ? "its" : "the holder's");
+    }
+    if (row->diagnosis.symptom == SYMPTOM_PAUSES && row->state <= SHARE_NO_REPLY) {
+        return NULL; /* probes fail during a pause, because the guard removes the address */
+    }
     const char *protocol = row->port.protocol == IPPROTO_UDP ? "UDP" : "TCP";
     switch (row->state) {
     case SHARE_NO_PASSING:
         return mem_strdup("packets that the holder passes on do not arrive; the network must allow "
                           "any source address between the nodes");
     case SHARE_PORT_BLOCKED:
-        return mem_printf("its firewall or rp_filter drops packets for %s port %u", protocol,
-                          row->port.number);
+        return mem_printf("its firewall or rp_filter drops packets for %s port %u, or its "
+                          "conntrack table is full",
+                          protocol, row->port.number);
     case SHARE_NO_REPLY:
         return mem_printf("its replies from %s port %u of the address do not arrive; check the "
                           "firewall and the network's source address filter",
@@ -319,6 +333,20 @@ static char *describe_state(const struct share_row *row)
     return NULL;
 }
 
+static void log_diagnosis(const struct vip_entry *entry, const char *node,
+                          const struct share_row *row)
+{
+    char *text = vips_diagnosis_text(row);
+    if (text != NULL) {
+        log_warn("a node serves a virtual address worse than the others",
+                 "name=%s node=%s reason=\"it %s\"", entry->id, node, text);
+    } else {
+        log_info("a node no longer has a symptom at a virtual address", "name=%s node=%s",
+                 entry->id, node);
+    }
+    mem_free(text);
+}
+
 static void log_losses(const struct vips *vips, const struct vip_entry *entry,
                        const struct share_table *table)
 {
@@ -326,11 +354,14 @@ static void log_losses(const struct vips *vips, const struct vip_entry *entry,
     for (size_t i = 0; i < table->count; i++) {
         const struct share_row *row = &table->rows[i];
         const struct share_row *before = row_of(vips, entry->key, row->id);
+        if (before != NULL && before->diagnosis.symptom != row->diagnosis.symptom) {
+            log_diagnosis(entry, vips_member_name(vips, row->id, name), row);
+        }
         if (before != NULL && before->state == row->state) {
             continue;
         }
         char *reason = row->state == SHARE_SILENT ? mem_strdup("its reports have stopped")
-                                                  : describe_state(row);
+                                                  : describe_state(table, row);
         if (reason != NULL) {
             log_warn("a node gets no share of a virtual address", "name=%s node=%s reason=\"%s\"",
                      entry->id, vips_member_name(vips, row->id, name), reason);
@@ -375,19 +406,30 @@ static char *own_obstacle(const struct vips *vips, const struct vip_entry *entry
     if (row == NULL && view->table.count >= SHARE_NODES_MAX) {
         return mem_printf("at most %d nodes share an address", SHARE_NODES_MAX);
     }
-    return row != NULL ? describe_state(row) : NULL;
+    return row != NULL ? describe_state(&view->table, row) : NULL;
 }
 
 void vips_share_problem(const struct vips *vips, const struct vip_entry *entry,
                         char out[VIPS_PROBLEM_MAX])
 {
-    bool applies = entry->is_shared && !entry->is_duplicate && !vips->draining;
-    char *reason = applies ? own_obstacle(vips, entry) : NULL;
-    if (reason != NULL) {
-        (void)snprintf(out, VIPS_PROBLEM_MAX, "%.40s cannot share the address: %.160s",
-                       vips->control->settings->node_name, reason);
-        mem_free(reason);
+    if (!entry->is_shared || entry->is_duplicate || vips->draining) {
+        return;
     }
+    const char *name = vips->control->settings->node_name;
+    const struct share_row *row = row_of(vips, entry->key, vips->self);
+    char *obstacle = own_obstacle(vips, entry);
+    char *diagnosis = row != NULL ? vips_diagnosis_text(row) : NULL;
+    if (obstacle != NULL) {
+        (void)snprintf(out, VIPS_PROBLEM_MAX, "%.40s cannot share the address: %.160s", name,
+                       obstacle);
+    } else if (diagnosis != NULL) {
+        (void)snprintf(out, VIPS_PROBLEM_MAX, "%.40s %.160s", name, diagnosis);
+    } else if (row != NULL && entry->view.holds) {
+        (void)snprintf(out, VIPS_PROBLEM_MAX, "%s",
+                       vips_common_loss_text(vips_share_view(vips, entry->key)));
+    }
+    mem_free(obstacle);
+    mem_free(diagnosis);
 }
 
 void vips_share_warnings(const struct vips *vips, const struct vip_entry *entry,
@@ -415,15 +457,39 @@ void vips_share_warnings(const struct vips *vips, const struct vip_entry *entry,
                                      vips_member_name(vips, port->node, name)));
         }
     }
-    if (deaf.count > 0 && row_of(vips, entry->key, deaf.member) == NULL) {
+    const struct share_row *row = row_of(vips, entry->key, deaf.member);
+    if (deaf.count > 0 && (row == NULL || row->state == SHARE_SILENT)) {
         status_append(&status->warnings, &status->n_warnings,
                       mem_printf("%s gets no share, because it does not acknowledge heartbeats",
                                  vips_member_name(vips, deaf.member, name)));
     }
 }
 
+static void add_passed_metrics(const struct vips *vips, struct buf *out)
+{
+    struct nft_count *counts = mem_array(vips->set.count + 1, sizeof(*counts));
+    text_family(out, "skein_vip_passed_packets_total", "counter",
+                "Packets for the virtual address that this node passed on to other nodes.");
+    for (size_t i = 0; i < vips->set.count; i++) {
+        const struct vip_entry *entry = &vips->set.entries[i];
+        if (!entry->anycast && (entry->view.holds || vips_share_view(vips, entry->key) != NULL)) {
+            (void)nft_read_counters(nft_reader(), &entry->addr, &counts[i]); /* 0 without rules */
+        }
+        text_sample(out, "skein_vip_passed_packets_total", TEXT_LABELS("name", entry->id),
+                    counts[i].packets);
+    }
+    text_family(out, "skein_vip_passed_bytes_total", "counter",
+                "Bytes of the IP packets for the virtual address that this node passed on.");
+    for (size_t i = 0; i < vips->set.count; i++) {
+        text_sample(out, "skein_vip_passed_bytes_total",
+                    TEXT_LABELS("name", vips->set.entries[i].id), counts[i].bytes);
+    }
+    mem_free(counts);
+}
+
 void vips_share_metrics(const struct vips *vips, struct buf *out)
 {
+    add_passed_metrics(vips, out);
     text_family(
         out, "skein_vip_buckets", "gauge",
         "Buckets of the virtual address, out of 256, whose new connections this node gets.");

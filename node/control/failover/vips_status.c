@@ -158,6 +158,7 @@ static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct
         vips_command_state(vips, entry, &command);
         memcpy(told.command, command.text, sizeof(told.command));
         told.able = entry->able;
+        told.is_announced = entry->state.is_announced;
         told.is_unselected = entry->is_unselected;
         told.holds = entry->view.holds;
         (void)snprintf(told.link, sizeof(told.link), "%s", entry->link);
@@ -180,6 +181,8 @@ static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct
     row->command = told.command[0] != '\0' ? mem_strdup(told.command) : NULL;
     if (entry->is_shared) {
         row->has_share = true;
+        row->has_announced = entry->is_multipath;
+        row->announced = told.is_announced && member->state <= MEMBER_SUSPECT;
         row->share = (int)(1000 * vips_share_of(vips, entry, member->id) + 0.5) / 10.0;
     }
     enum row_relevance relevance = relevance_of(member, &told, stands);
@@ -493,10 +496,11 @@ static void holder_gauge(const struct vips *vips, const char *name, const char *
     text_family(out, name, "gauge", help);
     for (size_t i = 0; i < vips->set.count; i++) {
         const struct vip_entry *entry = &vips->set.entries[i];
-        if (entry->anycast == anycast) {
+        bool is_multipath = anycast && entry->is_multipath;
+        if (entry->anycast == anycast || is_multipath) {
             text_sample(out, name,
                         TEXT_LABELS("name", entry->id, "address", addr_format_ip(&entry->addr, ip)),
-                        entry->view.holds);
+                        is_multipath ? entry->state.is_announced : entry->view.holds);
         }
     }
 }
@@ -506,8 +510,8 @@ static void gauges(const struct vips *vips, struct buf *out)
     char problem[VIPS_PROBLEM_MAX];
     holder_gauge(vips, "skein_vip_owner", "1 when this node holds the virtual address.", false,
                  out);
-    holder_gauge(vips, "skein_vip_anycast_held", "1 when this node holds the anycast address.",
-                 true, out);
+    holder_gauge(vips, "skein_vip_anycast_held",
+                 "1 when this node has the anycast or multipath address on lo.", true, out);
     text_family(out, "skein_vip_term", "gauge",
                 "Highest known term of the virtual address; it grows with each new holder.");
     for (size_t i = 0; i < vips->set.count; i++) {

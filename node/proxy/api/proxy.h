@@ -306,6 +306,13 @@ bool proxy_is_drained(const struct proxy *proxy);
 /* Client connections still open on all workers. Any thread. */
 uint64_t proxy_connections(const struct proxy *proxy);
 
+/* The limits at the start. Neither is 0. */
+struct proxy_capacity {
+    uint64_t connections;
+    size_t cpus;
+};
+struct proxy_capacity proxy_capacity(const struct proxy *proxy);
+
 /* Connects to endpoints that failed or timed out since the start. Any thread. */
 uint64_t proxy_connect_failures(const struct proxy *proxy);
 

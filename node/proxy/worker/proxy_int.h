@@ -61,6 +61,8 @@ struct proxy {
     int key_log;                         /* descriptor; -1: none */
     _Atomic(struct settings *) settings; /* immutable once published */
     struct conn_limit connections;
+    uint64_t files; /* the descriptors for traffic */
+    size_t cpus;
     struct worker **workers;
     size_t worker_count;
     struct addr *listen_addrs;

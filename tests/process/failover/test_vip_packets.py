@@ -165,13 +165,15 @@ def test_the_address_of_a_client_alone_can_select_its_bucket(lab):
         sock.bind((source, 0))
         return sock
 
-    sources = [f"{lab.address[:-2]}{number}" for number in range(110, 130)]
-    ip(f"{lab.prefix}-cl", *(f"address add {source} dev eth0 nodad" for source in sources))
+    forms = ("10.77.0.{}",) * 2 if lab.address == VIP else ("fd78:0:0:{}::1", "fd78:0:0:{}:8000::2")
+    clients = [[form.format(number) for form in forms] for number in range(110, 130)]
+    ip(f"{lab.prefix}-cl", *(f"address replace {source} dev eth0 nodad" for pair in clients for source in pair))
     lab.plan(lambda bucket: bucket % 4)
     for node in lab.nodes:
+        ip(node.ns, "route add fd78::/32 dev eth0")
         lab.ask(node, "by-client")
-    for source in sources:
-        served = {lab.connect(port, client(source))[0] for port in (PORT, PORT, BOUND_PORT)}
+    for source, other in clients:
+        served = {lab.connect(port, client(other))[0] for port in (PORT, PORT, BOUND_PORT)}
         assert served == {lab.datagram(client(source, socket.SOCK_DGRAM))}
     for index in range(4):
         assert {bucket % 4 for bucket in lab.used(index)} == {index}
@@ -303,6 +305,7 @@ def test_a_saved_ruleset_loads_after_a_reboot(lab):
     for _ in range(10):
         lab.datagram()
         lab.connect()
+    lab.ask(lab.nodes[3], "by-client")
     for node in lab.nodes[::3]:
         lab.run(f"{lab.prefix}-br", ["nft", "-f", "-"], lab.run(node.ns, ["nft", "list ruleset"]))
         assert not lab.run(f"{lab.prefix}-br", ["nft", "list ruleset"])
