@@ -52,6 +52,7 @@ static void fill_status(struct node *node, const struct object *object)
     if (strcmp(object->kind->name, "VirtualAddress") == 0) {
         vips_status(node->control.vips, object);
         status_address_exposure(node->control.routing, object);
+        status_client_limits(node->control.routing, object);
     } else {
         status_fill(node->control.routing, node->control.core, object);
     }

@@ -19,6 +19,7 @@
 #include "node/control/routing/routing_pool.h"
 #include "node/control/routing/routing_probe_tls.h"
 #include "node/net/dns/resolver.h"
+#include "proto/client_limits.h"
 #include "proto/compat/unknown.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/validate.h"
@@ -407,6 +408,23 @@ static void route_add(struct routing *routing, const struct object *object)
     mem_free(refusal);
 }
 
+static void track_client_limits(struct routing *routing, const struct object *object, bool exists)
+{
+    if (object == NULL || !object->kind->namespaced || client_limits_of(object) == 0) {
+        return;
+    }
+    if (routing->limited_routes == NULL) {
+        routing->limited_routes = json_object();
+    }
+    char *key = mem_printf("%c%s", 'A' + (int)(object->kind - kinds), object->id);
+    if (exists) {
+        (void)json_object_set_new(routing->limited_routes, key, json_null());
+    } else {
+        (void)json_object_del(routing->limited_routes, key);
+    }
+    mem_free(key);
+}
+
 void routing_change(struct routing *routing, const struct object *now, const struct object *before)
 {
     CRASH_SCOPE(object_crash_subject(now != NULL ? now : before));
@@ -421,6 +439,8 @@ void routing_change(struct routing *routing, const struct object *now, const str
         lists_add_user(routing, now);
     }
     egress_change(routing, now, before);
+    track_client_limits(routing, before, false);
+    track_client_limits(routing, now, true);
     if (routing->live == NULL) {
         tls_watch_change(routing, now, before);
         change_mark_object(now != NULL ? now : before);
@@ -495,6 +515,7 @@ void routing_free(struct routing *routing)
     revoke_clear(routing);
     unadmitted_forget(routing);
     json_decref(routing->failed_pools);
+    json_decref(routing->limited_routes);
     tls_policy_unref(routing->tls_policy);
     prober_free(routing->prober);
     resolver_free(routing->resolver);

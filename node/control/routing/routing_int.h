@@ -157,6 +157,9 @@ struct routing {
     struct pool *pools;
     struct json_t *unadmitted;   /* routing_unadmitted.c; NULL: not collected */
     struct json_t *failed_pools; /* see routing_note_failure; NULL: none */
+    /* The set of routes with client_limits_of, or NULL. A key is a letter for the position in
+     * `kinds`, counted from 'A', and then the id. */
+    struct json_t *limited_routes;
     struct node_extra *node_extras;
     size_t node_count;       /* of the loaded pools */
     struct objects *objects; /* NULL: the index holds pointers to all objects */

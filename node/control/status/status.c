@@ -611,4 +611,5 @@ void status_fill(const struct routing *routing, const struct gossip *core,
     status_warn(object, probe_tls_warning(routing, object));
     egress_warnings(routing, object, status_warn);
     status_endpoints(routing, object);
+    status_client_limits(routing, object);
 }

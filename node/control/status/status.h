@@ -23,6 +23,9 @@ void status_warn(const struct object *object, char *text);
 /* Warns of the isolated Shards whose routes are served at a VirtualAddress of another Shard. */
 void status_address_exposure(const struct routing *routing, const struct object *address);
 
+/* Warns a route, Settings or a VirtualAddress if an address multiplies a limit on one client. */
+void status_client_limits(const struct routing *routing, const struct object *object);
+
 /* Sets whether one host of a Route is admitted, and why not. `route` is a result of route_entry. */
 void status_route_admission(const struct routing *routing, const struct route *route,
                             Skein__RouteStatus *status);
