@@ -489,11 +489,14 @@ static int print_next_steps(struct node_setup *setup)
     if (!setup->joins) {
         print_join_command(setup);
     }
+    const char *peers = (setup->cli->args.given & OPTION_SHARED) != 0
+                            ? " and the other nodes"
+                            : ", and with a shared address from the other nodes";
     fprintf(out,
             "\nAllow these ports on every node:\n"
-            "  TCP 80 and 443, and UDP 443 for HTTP/3, from clients\n"
+            "  TCP 80 and 443, and UDP 443 for HTTP/3, from clients%s\n"
             "  TCP and UDP %u and %u, and UDP %u, from the other nodes\n",
-            port, port + 1, MIN(port + 2, (unsigned)UINT16_MAX));
+            peers, port, port + 1, MIN(port + 2, (unsigned)UINT16_MAX));
     print_port(out, &setup->admin, "administrators");
     print_port(out, &setup->monitoring, "monitoring systems and load balancers");
     return CLI_OK;

@@ -204,6 +204,7 @@ static void probe_peers(const struct node_setup *setup, struct peer_findings *fi
                                .name = setup->name,
                                .address = setup->address,
                                .peers = findings->peers,
+                               .lacks_admin_port = addr_port(&setup->admin) == 0,
                                .report = print_finding,
                                .ctx = findings};
     if (*setup->advertise == '\0' &&

@@ -194,6 +194,12 @@ static void report_response(const struct checked_peer *peer)
                "cluster.advertise on that node",
                peer->text, addr_format(&response->advertised, text));
     }
+    if (peer->check->lacks_admin_port && addr_port(&response->admin) != 0) {
+        report(peer, false,
+               "a member has a remote admin port; without --admin-listen '%s', remote skeinctl "
+               "fails at a virtual address while this node holds it",
+               addr_format(&response->admin, text));
+    }
     struct addr source = response->address;
     addr_set_port(&source, addr_port(&peer->check->address));
     if (addr_compare(&source, &peer->check->address) != 0) {

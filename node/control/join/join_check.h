@@ -34,6 +34,7 @@ struct join_check {
     struct addr address; /* the advertised one; this machine listens on its TCP cluster ports */
     const struct addr *peers;
     size_t peer_count;
+    bool lacks_admin_port; /* warns if a peer has one */
     /* Gets each finding as a sentence. One that is no problem is a warning. */
     void (*report)(void *ctx, bool is_problem, const char *text);
     void *ctx;

@@ -29,6 +29,10 @@ size_t join_message_write(const struct join_message *message, char out[JOIN_MESS
                   "address", addr_format(&message->address, address), "advertised",
                   addr_format(&message->advertised, advertised), "namesake",
                   addr_format(&message->namesake, namesake));
+    if (addr_port(&message->admin) != 0) {
+        (void)json_object_set_new(json, "admin",
+                                  json_string(addr_format(&message->admin, address)));
+    }
     size_t len = json_dumpb(json, out, JOIN_MESSAGE_MAX, JSON_COMPACT);
     json_decref(json);
     return len <= JOIN_MESSAGE_MAX ? len : 0;
@@ -64,6 +68,8 @@ bool join_message_read(const uint8_t *bytes, size_t len, struct join_message *re
     ret_message->address = parse_or_unset(address);
     ret_message->advertised = parse_or_unset(advertised);
     ret_message->namesake = parse_or_unset(namesake);
+    const char *admin = json_string_value(json_object_get(json, "admin"));
+    ret_message->admin = parse_or_unset(admin != NULL ? admin : "");
     json_decref(json);
     return is_valid;
 }

@@ -30,6 +30,7 @@ struct join_message {
     struct addr address;    /* request: the advertised one; response: the source of the request */
     struct addr advertised; /* response: the node's own address, from which it probes */
     struct addr namesake;   /* response: a live member that has the name of the request */
+    struct addr admin;      /* response: admin.listen, if it is a wildcard; may be absent */
 };
 
 /* Returns the length. */

@@ -97,6 +97,9 @@ static void on_check_request(void *ctx, uint64_t client, const struct addr *from
         response.cookie = check->cookie;
         response.results = check->probe.results;
     }
+    if (addr_is_any(&self->control->resolved->admin_listen)) {
+        response.admin = self->control->resolved->admin_listen;
+    }
     char text[JOIN_MESSAGE_MAX];
     describe_ports(self->control, response.ports);
     direct_send(self->control->net, DIRECT_JOIN_CHECK, from, client, text,

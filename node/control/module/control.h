@@ -33,6 +33,7 @@
     X(crash_guard)                                                                                 \
     X(reachability)                                                                                \
     X(address_watch)                                                                               \
+    X(admin_ports)                                                                                 \
     X(name_survey)                                                                                 \
     X(join_responder)                                                                              \
     X(census)                                                                                      \

@@ -32,9 +32,9 @@ class Lab:
         shell("ip link add lan address 02:00:00:00:00:01 up type bridge; ip address add 10.0.0.1/24 dev lan; "
               "ip address add fd00::1/64 dev lan nodad; echo 0 >/proc/sys/net/ipv4/icmp_ratemask")
 
-    def start(self, program=SKEIND, address="10.0.0.1"):
+    def start(self, program=SKEIND, address="10.0.0.1", options=()):
         subprocess.run([SKEINCTL, "init", "--name=r1", f"--advertise={address}", f"--config-dir={self.folder}/r1",
-                        f"--data-dir={self.folder}/data"], check=True, capture_output=True)
+                        f"--data-dir={self.folder}/data", *options], check=True, capture_output=True)
         with open(self.folder / "log", "wb") as log:
             self.node = self.spawn(program, f"--config={self.folder}/r1/skein.yaml", f"--admin.unix={self.folder}/sock",
                                    "--node.workers=1", stderr=log)
@@ -137,6 +137,17 @@ def test_a_good_machine_passes_and_leaves_no_trace(lab, address):
     assert Path(f"{lab.key}.peers").read_text() == ""
     until(lambda: all(Path("/proc/thread-self/net", name).read_text().count("\n") == 1 for name in ("raw", "raw6")),
           "the node has closed its raw socket")
+
+
+def test_a_machine_without_the_admin_port_of_its_peer_is_warned(lab):
+    lab.start(options=["--admin-listen=0.0.0.0"])
+    _, enter = lab.machine()
+    until(lambda: lab.check(enter, "10.0.0.1", "--admin-listen=0.0.0.0") == [], "the check passes")
+    finding, = lab.check(enter, "10.0.0.1")
+    assert finding.startswith("warning") and "--admin-listen '0.0.0.0:7980'" in finding
+    shown = subprocess.check_output(lab.command(enter, "10.0.0.1"), text=True)
+    assert re.search("TCP 80 and 443.* the other nodes", shown)
+    assert "admin" not in (lab.folder / "new/skein.yaml").read_text()
 
 
 def test_ports_that_the_node_has_bound_are_checked_too(lab):
