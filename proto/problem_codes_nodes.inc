@@ -96,6 +96,9 @@ X(FailoverAtRisk, FailoverAtRisk, WARNING, 0,
 X(HeartbeatsLost, NodeDown, WARNING, 0,
   "The heartbeats of virtual addresses do not pass between a running node and others.",
   "Allow `cluster.beatBind` (UDP) and `cluster.bind` (TCP) between all nodes.")
+X(FirewallUnloadable, FirewallUnloadable, WARNING, 0,
+  "The saved nftables ruleset of a node has a table of Skein, and does not load while Skein runs.",
+  "Delete the `skein_` tables from the file, and leave them out when you save the ruleset.")
 X(IssuerFailing, IssuerFailing, WARNING, PROBLEM_IS_EVIDENT,
   "An ACME CA or the cluster CA issues no certificates.",
   "Check the CA's status, the nodes' way to it, and `Settings.acme` or `Settings.clusterCa`.")

@@ -34,6 +34,7 @@
     X(reachability)                                                                                \
     X(address_watch)                                                                               \
     X(admin_ports)                                                                                 \
+    X(saved_ruleset)                                                                               \
     X(name_survey)                                                                                 \
     X(join_responder)                                                                              \
     X(census)                                                                                      \
