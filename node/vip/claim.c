@@ -165,7 +165,7 @@ static void answer_question(struct claim_core *core, struct peer *from, const st
 
 static void heard_from(struct claim_core *core, struct peer *from, uint64_t now_ms)
 {
-    bool healed = from->heard_ms != 0 && now_ms - from->heard_ms >= HEALED_MS;
+    bool healed = from->heard_ms == 0 || now_ms - from->heard_ms >= HEALED_MS;
     for (size_t i = 0; core->was_isolated && i < core->vip_count; i++) {
         struct vip *vip = &core->vips[i];
         if (vip->reclaim_until_ms == UINT64_MAX) {

@@ -32,10 +32,11 @@ static void set_members(struct claim_core *core, const struct claim_world *world
     for (size_t i = 0; i < world->member_count; i++) {
         const struct peer *before = peer_find(core, world->members[i].id);
         peers[i].is = world->members[i];
+        /* Also a member that has restarted or was forgotten may return from a partition. */
+        healed |= peers[i].is.is_up && (before == NULL || !before->is.is_up);
         if (before != NULL && before->is.start == peers[i].is.start) {
             peers[i] = *before;
             peers[i].is = world->members[i];
-            healed = healed || (peers[i].is.is_up && !before->is.is_up);
         } else {
             peers[i].lacks_votes = before != NULL || core->held > 0; /* until it replies */
             core->witness_at_ms = 0;

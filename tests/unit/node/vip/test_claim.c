@@ -230,6 +230,29 @@ static void partition_round(uint64_t seed, bool gateway)
     rig_deinit(&rig);
 }
 
+/* The holder learns of the new process together with its return, or before it. */
+static void a_member_that_restarted_in_a_partition_causes_an_announcement(void **state UNUSED)
+{
+    for (int by_gossip = 0; by_gossip < 2; by_gossip++) {
+        settle(1, 3, 1);
+        struct rig_node *former = &rig.nodes[rig_owner(&rig, 0, 0)];
+        rig.segment[rig_index(former)] = 9;
+        rig_run(&rig, 20000);
+        struct rig_node *holder = &rig.nodes[rig_owner(&rig, 0, 0)];
+        rig_kill(former);
+        rig_boot(former);
+        rig.segment[rig_index(former)] = 0;
+        former->believed_up[rig_index(holder)] = by_gossip;
+        rig_world(&rig, holder);
+        if (!by_gossip) {
+            claim_message(holder->core, former->id, &(struct claim_msg){.type = CLAIM_ECHO},
+                          rig.now);
+        }
+        assert_int_equal(holder->announced[0], rig.now);
+        rig_deinit(&rig);
+    }
+}
+
 static void partition_heals(void **state)
 {
     (void)state;
@@ -881,6 +904,7 @@ int main(void)
         cmocka_unit_test(talk_cut),
         cmocka_unit_test(a_member_that_confirms_the_holder_keeps_the_address_there),
         cmocka_unit_test(the_holder_of_a_routed_address_yields_to_no_announcement),
+        cmocka_unit_test(a_member_that_restarted_in_a_partition_causes_an_announcement),
         cmocka_unit_test(partition_heals),
         cmocka_unit_test(lone_standby),
         cmocka_unit_test(half_is_no_majority),
