@@ -14,6 +14,7 @@
 #include "node/control/cluster/facts.h"
 #include "node/control/failover/leftovers.h"
 #include "node/control/failover/recovery.h"
+#include "node/control/failover/rule_support.h"
 #include "node/control/failover/vips_int.h"
 #include "node/control/module/module.h"
 #include "node/control/status/status.h"
@@ -87,6 +88,7 @@ static int vips_new(struct control *control, struct err_info *err UNUSED)
     vips->self = gossip_member_at(control->core, 0)->id;
     vips->objects_changed = true;
     vips->leftovers = leftovers_new(control);
+    vips->rule_support = rule_support_new(control);
     (void)uv_async_init(&control->loop, &vips->wake, on_wake); /* fails without descriptors only */
     vips->wake.data = vips;
     uv_unref((uv_handle_t *)&vips->wake);
@@ -141,6 +143,7 @@ static void vips_free(void *self)
     mem_free(vips->samples);
     recovery_free(vips->recovery);
     leftovers_free(vips->leftovers);
+    rule_support_free(vips->rule_support);
     mem_free(vips);
 }
 
@@ -286,6 +289,7 @@ static void build_set(struct vips *vips)
     vips_set_build(&now, vips->control->objects, &self, &before);
     vips->set = now;
     vips_exclude_reserved(vips);
+    rule_support_check(vips->rule_support);
     vips_unpublish(vips);
     vips_commands_follow(vips);
     mem_free(labels);

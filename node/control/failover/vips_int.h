@@ -177,6 +177,7 @@ struct vips {
     int fd; /* the heartbeat socket, which the thread owns while it runs; -1: none */
     struct beat_legacy *legacy; /* from the previous process; NULL: none */
     struct leftovers *leftovers;
+    struct rule_support *rule_support;
     uint64_t thread_tried_ms;
     char cannot[VIPS_PROBLEM_MAX]; /* why this node can hold nothing; "": it can */
     bool can_known;                /* the thread told whether it can act */
