@@ -96,6 +96,7 @@ bool neigh_parse_arp(const uint8_t *frame, size_t len, struct neigh_said *ret_sa
     ret_said->address.in4.sin_family = AF_INET;
     memcpy(&ret_said->address.in4.sin_addr, frame + 28, 4);
     memcpy(ret_said->mac, frame + 22, NEIGH_MAC_LEN);
+    memcpy(ret_said->target_mac, frame + NEIGH_ARP_TARGET_MAC_AT, NEIGH_MAC_LEN);
     return true;
 }
 

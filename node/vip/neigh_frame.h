@@ -15,6 +15,7 @@ enum {
     NEIGH_ARP_LEN = 42, /* 14 Ethernet, 28 ARP; drivers pad to 60 */
     NEIGH_ND_LEN = 86,  /* 14 Ethernet, 40 IPv6, 24 message, 8 link-layer address option */
     NEIGH_FRAME_MAX = NEIGH_ND_LEN,
+    NEIGH_ARP_TARGET_MAC_AT = 32,
 };
 
 /* One frame to send. */
@@ -56,6 +57,7 @@ void neigh_advertise(struct neigh_frame *out, const uint8_t mac[NEIGH_MAC_LEN],
 struct neigh_said {
     struct addr address;
     uint8_t mac[NEIGH_MAC_LEN];
+    uint8_t target_mac[NEIGH_MAC_LEN]; /* only of ARP */
 };
 
 /*

@@ -85,6 +85,7 @@ struct netlink_link {
     bool forwarding6;      /* net.ipv6.conf.LINK.forwarding */
     uint32_t arp_ignore;   /* net.ipv4.conf.LINK.arp_ignore */
     uint32_t arp_announce; /* net.ipv4.conf.LINK.arp_announce */
+    int macvlan_port;      /* the interface below a macvlan, if it is in this namespace; or 0 */
 };
 
 typedef void (*netlink_link_visit)(void *arg, const struct netlink_link *link);

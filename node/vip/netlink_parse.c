@@ -79,13 +79,26 @@ static void take_settings(const struct nlattr *spec, struct netlink_link *link)
     }
 }
 
+static bool has_kind(const struct nlattr *info, const char *kind)
+{
+    EACH_NESTED(attr, info)
+    {
+        if (mnl_attr_get_type(attr) == IFLA_INFO_KIND) {
+            return mnl_attr_get_payload_len(attr) == strlen(kind) + 1 &&
+                   memcmp(mnl_attr_get_payload(attr), kind, strlen(kind) + 1) == 0;
+        }
+    }
+    return false;
+}
+
 bool netlink_parse_link(const struct nlmsghdr *message, struct netlink_link *ret_link)
 {
     const struct ifinfomsg *family = netlink_payload(message, sizeof(*family));
     if (family == NULL || family->ifi_family != AF_UNSPEC) {
         return false;
     }
-    bool has_mac = false;
+    bool has_mac = false, is_macvlan = false, is_port_here = true;
+    int port = 0;
     memset(ret_link, 0, sizeof(*ret_link));
     ret_link->link.ifindex = family->ifi_index;
     ret_link->link.up =
@@ -103,8 +116,15 @@ bool netlink_parse_link(const struct nlmsghdr *message, struct netlink_link *ret
             has_mac = true;
         } else if (mnl_attr_get_type(attr) == IFLA_AF_SPEC) {
             take_settings(attr, ret_link);
+        } else if (mnl_attr_get_type(attr) == IFLA_LINKINFO) {
+            is_macvlan = has_kind(attr, "macvlan");
+        } else if (mnl_attr_get_type(attr) == IFLA_LINK) {
+            port = (int)u32_at(attr, 0);
+        } else if (mnl_attr_get_type(attr) == IFLA_LINK_NETNSID) {
+            is_port_here = false;
         }
     }
+    ret_link->macvlan_port = is_macvlan && is_port_here ? port : 0;
     ret_link->ethernet = has_mac && family->ifi_type == ARPHRD_ETHER;
     return true;
 }

@@ -355,6 +355,7 @@ int vip_net_fd(const struct vip_net *net)
 void vip_net_stats(const struct vip_net *net, struct vip_net_stats *ret_stats)
 {
     *ret_stats = net->stats;
+    vip_net_summarize_siblings(net, ret_stats);
     ret_stats->held = (uint32_t)net->held_count;
     ret_stats->quiet = 0;
     for (size_t i = 0; i < net->held_count; i++) {
@@ -379,8 +380,13 @@ static int poll_neigh(struct vip_net *net, int fd, int *polled_fd, struct err_in
 
 int vip_net_rewatch(struct vip_net *net, struct err_info *err)
 {
-    struct addr watched[VIP_HELD_MAX + VIP_PROBES_MAX + ARP_CANARIES_MAX];
+    struct addr watched[VIP_HELD_MAX + VIP_PROBES_MAX + ARP_CANARIES_MAX + VIP_SEGMENTS_MAX];
     size_t count = 0;
+    for (size_t i = 0; i < VIP_SEGMENTS_MAX; i++) {
+        if (net->segments[i].source.sa.sa_family == AF_INET) {
+            watched[count++] = net->segments[i].source;
+        }
+    }
     for (size_t i = 0; i < ARP_CANARIES_MAX; i++) {
         if (net->canaries[i].ifindex != 0) {
             watched[count++] = net->canaries[i].address;
@@ -410,6 +416,7 @@ static void on_said(void *ctx, int ifindex, const struct neigh_said *said)
 {
     struct vip_net *net = ctx;
     if (machine_has_mac(&net->machine, said->mac)) {
+        vip_net_sibling_heard(net, ifindex, said);
         return; /* ourselves, perhaps by another link of ours on the same wire */
     }
     if (arp_proxy_learn(net, ifindex, said)) {
@@ -446,6 +453,9 @@ static void note_link(struct vip_net *net, const struct vip_link *link,
     bool was_up = before != NULL && before->link.up;
     bool moved = before != NULL && memcmp(before->link.mac, link->mac, VIP_MAC_LEN) != 0;
     bool carries = false;
+    if (link->up && !was_up) {
+        net->link_up_ms = now_ms;
+    }
     for (size_t i = 0; i < net->held_count; i++) {
         struct vip_held *held = &net->held[i];
         if (held->ifindex != link->ifindex || held->quiet) {
@@ -508,10 +518,11 @@ void vip_net_run(struct vip_net *net, uint64_t now_ms)
         vip_net_check_held(net);
     }
     anycast_run(net, now_ms);
-    vip_net_repair_hush(net, now_ms);
+    vip_net_find_siblings(net, now_ms);
     if (neigh) {
         neigh_read(&net->neigh, &said_ops, net);
     }
+    vip_net_repair_hush(net, now_ms);
     vip_net_probe_time(net, now_ms);
     vip_net_probe_held(net, now_ms);
     vip_net_send_announcements(net, now_ms);

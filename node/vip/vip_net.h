@@ -170,6 +170,18 @@ MUST_CHECK int vip_net_hold_quietly(struct vip_net *net, const struct addr *addr
 /* Moves the ARP settings of a quiet address if its interface has changed or was created again. */
 void vip_net_follow_link(struct vip_net *net, const struct addr *address, int ifindex);
 
+enum { VIP_SEGMENTS_MAX = 16 }; /* interfaces whose siblings are known */
+
+struct vip_sibling_summary {
+    int ifindex;
+    size_t count; /* of its siblings */
+    char first[VIP_LINK_NAME_MAX];
+};
+
+/* Lists the other interfaces on that segment that may get the address's packets. The rest is 0. */
+void vip_net_siblings(const struct vip_net *net, const struct addr *address, int ifindex,
+                      int *ret_ifindexes, size_t size);
+
 /* Is a node reached without a gateway? */
 bool vip_net_is_near(struct vip_net *net, const struct addr *node);
 
@@ -248,6 +260,7 @@ struct vip_net_stats {
     uint64_t guard_starts;
     uint32_t held;
     uint32_t quiet;
+    struct vip_sibling_summary siblings[VIP_SEGMENTS_MAX];
 };
 void vip_net_stats(const struct vip_net *net, struct vip_net_stats *ret_stats);
 

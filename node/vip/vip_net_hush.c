@@ -3,6 +3,7 @@
  *
  * A quiet address needs them on its own interface. Any other interface may be on the same segment,
  * so those get them too while there is a quiet or an anycast address.
+ * An interface without an IPv4 address gets them only if it is known to be on that segment.
  */
 #include "node/base/check.h"
 #include "node/base/kernel_file.h"
@@ -194,6 +195,23 @@ static void unhush_links(struct vip_net *net, bool only_deleted)
     }
 }
 
+/* Returns whether the interface is newly covered. */
+static bool hush_for_all(struct vip_net *net, int ifindex)
+{
+    struct vip_arp *arp = vip_net_find_arp(net, ifindex);
+    if (arp != NULL && arp->is_for_all) {
+        return false;
+    }
+    const struct netlink_link *link = machine_link(&net->machine, ifindex);
+    if (link == NULL || !link->ethernet || vip_net_hush_link(net, ifindex, NULL) != RC_OK) {
+        return false;
+    }
+    arp = vip_net_find_arp(net, ifindex);
+    ASSERT(arp != NULL);
+    arp->is_for_all = true;
+    return true;
+}
+
 void vip_net_hush_all(struct vip_net *net)
 {
     /* Further quiet addresses need room for their own interfaces. */
@@ -207,18 +225,16 @@ void vip_net_hush_all(struct vip_net *net)
         return;
     }
     unhush_links(net, true);
+    for (size_t i = 0; i < VIP_SEGMENTS_MAX; i++) {
+        const struct vip_segment *segment = &net->segments[i];
+        for (size_t j = 0; j < segment->count && count < limit + VIP_SIBLINGS_MAX; j++) {
+            count += hush_for_all(net, segment->siblings[j].ifindex);
+        }
+    }
     for (size_t i = 0; i < net->machine.address_count && count < limit; i++) {
         const struct netlink_address *own = &net->machine.addresses[i];
-        const struct vip_arp *arp = vip_net_find_arp(net, own->ifindex);
-        if (own->address.sa.sa_family != AF_INET || (arp != NULL && arp->is_for_all)) {
-            continue;
-        }
-        const struct netlink_link *link = machine_link(&net->machine, own->ifindex);
-        if (link != NULL && link->ethernet && vip_net_hush_link(net, own->ifindex, NULL) == RC_OK) {
-            struct vip_arp *hushed = vip_net_find_arp(net, own->ifindex);
-            ASSERT(hushed != NULL);
-            hushed->is_for_all = true;
-            count++;
+        if (own->address.sa.sa_family == AF_INET) {
+            count += hush_for_all(net, own->ifindex);
         }
     }
 }

@@ -55,6 +55,21 @@ struct vip_arp {
     bool is_for_all; /* vip_net_hush_all counts as one more user */
 };
 
+enum { VIP_SIBLINGS_MAX = 16 };
+
+/* An interface with a held IPv4 address, and the machine's other interfaces on its segment. */
+struct vip_segment {
+    int ifindex;        /* 0: free */
+    struct addr source; /* of the requests; unset before the first */
+    uint8_t token[VIP_MAC_LEN];
+    uint64_t round_ms; /* when the last round began */
+    struct vip_sibling {
+        int ifindex;
+        unsigned silent_rounds;
+    } siblings[VIP_SIBLINGS_MAX];
+    size_t count;
+};
+
 enum { ARP_CANARIES_MAX = 16 }; /* the least recently used one is replaced */
 
 struct arp_canary {
@@ -114,6 +129,8 @@ struct vip_net {
     uint64_t budget_ms; /* when delayed announcements can go */
     uint64_t ran_ms;    /* when the last turn began; 0: none yet */
     struct vip_arp arps[VIP_ARPS_MAX];
+    struct vip_segment segments[VIP_SEGMENTS_MAX];
+    uint64_t link_up_ms; /* when any interface last came up */
 
     struct vip_probe probes[VIP_PROBES_MAX];
     size_t probe_count;
@@ -162,10 +179,17 @@ void vip_net_hush_again(struct vip_net *net);
 void vip_net_repair_hush(struct vip_net *net, uint64_t now_ms);
 /* Whether there is a quiet or an anycast IPv4 address. */
 bool vip_net_needs_hush(const struct vip_net *net);
-/* Covers the Ethernet interfaces that have an IPv4 address. Calls are not counted. */
+/* Covers siblings and the Ethernet interfaces with an IPv4 address. Calls are not counted. */
 void vip_net_hush_all(struct vip_net *net);
 /* Undoes that, unless an address still needs it. */
 void vip_net_unhush_all(struct vip_net *net);
+
+/* ---- vip_net_siblings.c ---- */
+
+void vip_net_find_siblings(struct vip_net *net, uint64_t now_ms);
+/* One of the machine's own frames has arrived on that interface. */
+void vip_net_sibling_heard(struct vip_net *net, int ifindex, const struct neigh_said *said);
+void vip_net_summarize_siblings(const struct vip_net *net, struct vip_net_stats *stats);
 
 /* ---- vip_net_probe.c ---- */
 
