@@ -68,6 +68,8 @@ static void lay_out(struct beat_thread *thread, const struct beat_place *place,
                                             .ifindex = place->at.ifindex,
                                             .spread = table->spread,
                                             .udp_routes = place->offer.udp_routes}};
+    vip_net_siblings(thread->net, &plan->address, plan->ifindex, plan->siblings,
+                     STEER_SIBLINGS_MAX);
     for (size_t bucket = 0; bucket <= STEER_REST; bucket++) {
         plan->buckets[bucket].owner = STEER_NODES_MAX;
     }

@@ -6,6 +6,7 @@
 #include "node/control/cluster/facts.h"
 #include "node/control/cluster/membership.h"
 #include "node/control/failover/rule_support.h"
+#include "node/control/failover/siblings.h"
 #include "node/control/failover/vips_int.h"
 #include "node/control/module/findings.h"
 #include "node/control/status/status.h"
@@ -82,7 +83,7 @@ const char *vips_problem_text(const struct vips *vips, const struct vip_entry *e
                            : "has stopped responding to pings, or the default route is gone");
     } else if (text != NULL) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s%s%s", text, more[0] != '\0' ? ": " : "", more);
-    } else if (!rule_support_problem(vips, entry, out)) {
+    } else if (!rule_support_problem(vips, entry, out) && !siblings_problem(vips, entry, out)) {
         vips_share_problem(vips, entry, out);
     }
     return out;
