@@ -22,6 +22,7 @@ struct anycast_request {
     bool hold;
     bool is_failover;  /* its mode changed, so the claims may hold it as well */
     bool is_multipath; /* anycast_steer decides instead of `hold` */
+    int ifindex;       /* on which the packets of a multipath address arrive; or 0 */
 };
 
 struct anycast_view {

@@ -52,7 +52,8 @@ static size_t choose_partner(const struct beat_forwarding *item, const struct be
     }
     for (size_t i = first; i < first + plan->node_count; i++) {
         size_t at = i % plan->node_count;
-        if (at != plan->self && plan->nodes[at].role == STEER_PASSES) {
+        enum share_state state = share_table_find(&item->share->table, layout->ids[at])->state;
+        if (at != plan->self && state != SHARE_SILENT && state < SHARE_NO_RULES) {
             return at;
         }
     }

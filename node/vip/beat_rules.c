@@ -47,6 +47,8 @@ static void add_node(struct beat_thread *thread, const struct beat_place *place,
         plan->nodes[at].role = row->state == SHARE_OLD_RELEASE ? STEER_OLD_RELEASE : STEER_DEAD_END;
     } else if (row->state == SHARE_SILENT) {
         plan->nodes[at].role = row->is_absent ? STEER_ABSENT : STEER_SILENT;
+    } else if (row->state == SHARE_NO_PASSING && row->is_filtered) {
+        plan->nodes[at].role = STEER_ABSENT;
     }
     plan->self = is_self ? at : plan->self;
     layout->ids[plan->node_count++] = row->id;

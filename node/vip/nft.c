@@ -118,9 +118,7 @@ int nft_commit(struct nft *nft, int fd, struct err_info *err)
     int error = sent ? read_answers(fd) : errno;
     buf_deinit(&nft->messages);
     if (error == ENOENT) {
-        return err_set(err, RC_IO,
-                       "nf_tables: the kernel lacks counter, dup, hash, limit, notrack, objref, "
-                       "socket or tproxy");
+        return err_set(err, RC_IO, "nf_tables: the kernel lacks a module, such as dup or tproxy");
     }
     return error == 0 ? RC_OK : err_set(err, RC_IO, "nf_tables: %s", strerror(error));
 }

@@ -28,7 +28,7 @@ enum {
 struct share_offer {
     bool is_shared;
     bool is_multipath;
-    bool is_able;    /* to hold the address, even if it is drained */
+    bool is_able;    /* to pass packets on, even if it is drained */
     uint32_t weight; /* 0: it wants no new connections */
     struct addr addr;
     uint64_t shards;
@@ -81,13 +81,14 @@ struct share_reviews {
 /* The holder's knowledge of a row. */
 struct share_peer {
     uint64_t id;
-    uint64_t heard_ms;      /* when it last confirmed the current table */
-    uint64_t answered_ms;   /* when a probe last reached it */
-    uint64_t pause_ms;      /* reports until then may have been sent before it announced a pause */
-    uint64_t open_ms;       /* when it last listened on all spread ports */
-    uint64_t probed_ms;     /* since when probes have had the chance to succeed */
-    uint64_t passed_ms;     /* when its state was last other than SHARE_NO_PASSING */
-    uint64_t failed_probes; /* since then */
+    uint64_t heard_ms;    /* when it last confirmed the current table, or a newer one than before */
+    uint64_t counter;     /* the highest of this term that it has reported */
+    uint64_t answered_ms; /* when a probe last reached it */
+    uint64_t pause_ms;    /* reports until then may have been sent before it announced a pause */
+    uint64_t open_ms;     /* when it last listened on all spread ports */
+    uint64_t probed_ms;   /* since when probes have had the chance to succeed */
+    uint64_t passed_ms;   /* when its state was last other than SHARE_NO_PASSING */
+    uint64_t failed_probes;   /* since then */
     struct bucket_set passed; /* ports, by the last probe */
     struct bucket_set failed;
     struct share_report report;

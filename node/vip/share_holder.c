@@ -123,6 +123,22 @@ void share_remove_node(struct sharing *share, uint64_t id, uint64_t now_ms)
     }
 }
 
+/* Behind a long queue, reports can stay a version behind for as long as the table changes. */
+static void note_progress(const struct sharing *share, struct share_peer *peer,
+                          const struct share_report *report, uint64_t now_ms)
+{
+    const struct share_version *version = &report->version;
+    if (report->is_pausing) {
+        peer->pause_ms = now_ms + share_interval_ms(share);
+    }
+    if (version->author == share->self && version->term == share->table.version.term &&
+        version->counter > peer->counter) {
+        peer->counter = version->counter;
+        peer->heard_ms = now_ms;
+        peer->report.health = report->health;
+    }
+}
+
 void share_take_report(struct sharing *share, uint64_t from, const struct share_report *report,
                        uint64_t now_ms)
 {
@@ -130,8 +146,8 @@ void share_take_report(struct sharing *share, uint64_t from, const struct share_
         return;
     }
     const struct share_row *row = share_table_find(&share->table, from);
-    if (row != NULL && report->is_pausing) {
-        share_peer_of(share, from, now_ms)->pause_ms = now_ms + share_interval_ms(share);
+    if (row != NULL) {
+        note_progress(share, share_peer_of(share, from, now_ms), report, now_ms);
     }
     if (!share_version_equal(&report->version, &share->table.version)) {
         if (row == NULL) {
@@ -276,12 +292,15 @@ static void follow_report(const struct sharing *share, struct share_row *row,
         peer->probed_ms = now_ms; /* no probe of this address can have succeeded yet */
     }
     bucket_set_merge(&row->keeps, &peer->report.used);
-    if (row->state != SHARE_NO_PASSING) {
+    if (row->state == SHARE_NO_PASSING) {
+        row->owns = (struct bucket_set){0};
+    }
+    /* A node that filters outgoing packets still receives, and no search depends on it. */
+    if (row->state != SHARE_NO_PASSING || (row->is_filtered && !share->local.health.is_filtered)) {
         peer->passed_ms = now_ms;
         peer->failed_probes = 0;
         return;
     }
-    row->owns = (struct bucket_set){0};
     /* It swallows the packets of other keepers too, unless this node's own link is at fault. */
     bool do_others_work = peer->failed_probes >= KEEPER_FAILED_PROBES &&
                           now_ms >= share->alone_ms + STEER_PROBE_VALID_MS;

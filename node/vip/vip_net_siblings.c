@@ -120,26 +120,35 @@ static void run_round(struct vip_net *net, struct vip_segment *segment)
     }
 }
 
+static void follow_segment(struct vip_net *net, const struct addr *address, int ifindex,
+                           uint64_t now_ms)
+{
+    if (address->sa.sa_family != AF_INET || ifindex == 0) {
+        return;
+    }
+    struct vip_segment *segment = find_segment(net, ifindex);
+    if (segment == NULL && (segment = find_segment(net, 0)) != NULL) {
+        segment->ifindex = ifindex;
+        rng_secret(segment->token, sizeof(segment->token));
+    }
+    if (segment == NULL) {
+        return;
+    }
+    uint64_t pause_ms = net->link_up_ms >= segment->round_ms ? ROUND_MIN_MS : ROUND_MS;
+    if (now_ms >= segment->round_ms + pause_ms) {
+        segment->round_ms = now_ms;
+        run_round(net, segment);
+    }
+}
+
 void vip_net_find_siblings(struct vip_net *net, uint64_t now_ms)
 {
     for (size_t i = 0; i < net->held_count; i++) {
-        const struct vip_held *held = &net->held[i];
-        if (held->address.sa.sa_family != AF_INET) {
-            continue;
-        }
-        struct vip_segment *segment = find_segment(net, held->ifindex);
-        if (segment == NULL && (segment = find_segment(net, 0)) != NULL) {
-            segment->ifindex = held->ifindex;
-            rng_secret(segment->token, sizeof(segment->token));
-        }
-        if (segment == NULL) {
-            continue;
-        }
-        uint64_t pause_ms = net->link_up_ms >= segment->round_ms ? ROUND_MIN_MS : ROUND_MS;
-        if (now_ms >= segment->round_ms + pause_ms) {
-            segment->round_ms = now_ms;
-            run_round(net, segment);
-        }
+        follow_segment(net, &net->held[i].address, net->held[i].ifindex, now_ms);
+    }
+    for (size_t i = 0; i < net->anycast.count; i++) {
+        const struct anycast_request *request = &net->anycast.addresses[i].request;
+        follow_segment(net, &request->address, request->ifindex, now_ms);
     }
     for (size_t i = 0; i < VIP_SEGMENTS_MAX; i++) {
         struct vip_segment *segment = &net->segments[i];
@@ -152,8 +161,9 @@ void vip_net_find_siblings(struct vip_net *net, uint64_t now_ms)
 void vip_net_siblings(const struct vip_net *net, const struct addr *address, int ifindex,
                       int *ret_ifindexes, size_t size)
 {
-    const struct vip_segment *segment = find_segment(net, ifindex);
-    size_t count = segment != NULL && address->sa.sa_family == AF_INET ? segment->count : 0;
+    const struct vip_segment *segment =
+        address->sa.sa_family == AF_INET ? find_segment(net, ifindex) : NULL;
+    size_t count = segment != NULL ? segment->count : 0;
     for (size_t i = 0; i < size; i++) {
         ret_ifindexes[i] = i < count ? segment->siblings[i].ifindex : 0;
     }

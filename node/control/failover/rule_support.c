@@ -53,7 +53,7 @@ static void on_trial_done(uv_work_t *work, int status UNUSED)
     struct family_support *family = of_family(support, support->family);
     const char *name = support->family == AF_INET ? "IPv4" : "IPv6";
     support->is_running = false;
-    support->control->vips->facts_changed = true;
+    support->control->vips->facts_changed = support->control->vips->world_changed = true;
     if (support->rc == RC_OK) {
         log_info("the kernel can pass connections between nodes", "family=%s", name);
         *family = (struct family_support){.due_ms = UINT64_MAX};
@@ -82,6 +82,13 @@ void rule_support_check(struct rule_support *support)
                 uv_queue_work(&control->loop, &support->work, run_trial, on_trial_done) == 0;
         }
     }
+}
+
+bool rule_support_is_pending(const struct vips *vips, const struct vip_entry *entry)
+{
+    /* After an upgrade in place or a change from Anycast, the node has clients that cannot wait. */
+    return of_family(vips->rule_support, entry->addr.sa.sa_family)->due_ms == 0 &&
+           vips->legacy == NULL && entry->state.bridge_until_ms == 0;
 }
 
 bool rule_support_problem(const struct vips *vips, const struct vip_entry *entry,

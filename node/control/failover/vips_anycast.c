@@ -51,12 +51,16 @@ void vips_add_anycast(const struct vips *vips, struct beat_world *world, uint64_
     for (size_t i = 0; i < vips->set.count; i++) {
         const struct vip_entry *entry = &vips->set.entries[i];
         if (!entry->is_duplicate && !entry->is_reserved && entry->is_multipath) {
-            world->anycast[world->anycast_count++] = (struct anycast_request){
-                .address = entry->addr, .key = entry->key, .is_multipath = true};
+            world->anycast[world->anycast_count++] =
+                (struct anycast_request){.address = entry->addr,
+                                         .key = entry->key,
+                                         .is_multipath = true,
+                                         .ifindex = entry->ifindex};
         } else if (!entry->is_duplicate && !entry->is_reserved &&
                    (entry->anycast || entry->state.bridge_until_ms != 0)) {
             world->anycast[world->anycast_count++] = (struct anycast_request){
-                entry->addr, entry->key, should_hold(vips, entry, now_ms), !entry->anycast, false};
+                entry->addr,     entry->key, should_hold(vips, entry, now_ms),
+                !entry->anycast, false,      0};
         }
     }
 }

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/control/cluster/shards.h"
+#include "node/control/failover/rule_support.h"
 #include "node/control/failover/vips_int.h"
 #include "node/control/ownership/routing_place.h"
 #include "node/control/status/status.h"
@@ -215,7 +216,7 @@ static void make_offer(struct vips *vips, struct vip_entry *entry, bool is_ready
     struct vip_entry_state *state = &entry->state;
     offer->is_shared = entry->is_shared && !entry->is_duplicate && is_within_limit(vips, entry);
     offer->is_multipath = entry->is_multipath && !entry->is_duplicate;
-    offer->is_able = entry->able && offer->is_shared;
+    offer->is_able = entry->able && offer->is_shared && !rule_support_is_pending(vips, entry);
     offer->spread.is_by_client = entry->is_by_client;
     const struct beat_share_view *view = vips_share_view(vips, entry->key);
     if (!offer->is_shared && (view == NULL || view->table.spread.port_count == 0)) {
@@ -235,7 +236,7 @@ static void make_offer(struct vips *vips, struct vip_entry *entry, bool is_ready
     state->port_count = list_ports(vips, &entry->addr, offer);
     objects_each(vips->control->objects, kind_by_name("UdpRoute"), NULL, list_udp_route,
                  &(struct route_listing){vips->control->routing, &entry->addr, offer});
-    if (offer->is_shared && is_ready && entry->able && !state->is_unfit && state->port_count > 0 &&
+    if (offer->is_able && is_ready && !state->is_unfit && state->port_count > 0 &&
         offer->addr.sa.sa_family != AF_UNSPEC && !vips_is_bridging(vips, entry, now_ms)) {
         offer->weight = vips->control->settings->capacity;
     }

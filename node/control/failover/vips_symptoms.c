@@ -42,8 +42,8 @@ static char *describe_symptom(const struct share_row *row)
     unsigned percent = row->diagnosis.percent;
     switch (row->diagnosis.symptom) {
     case SYMPTOM_PAUSES:
-        return mem_printf("it is paused %u%% of the time; check its CPU limit and its hypervisor",
-                          percent);
+        return mem_strdup(
+            "its process is paused much of the time; check its CPU limit and hypervisor");
     case SYMPTOM_SMALL_MTU:
         return mem_printf("its interface has an MTU of %u, which is less than on other nodes",
                           row->mtu);
