@@ -84,6 +84,16 @@ static void test_link(struct beat_thread *thread, struct beat_forwarding *item,
     health->is_filtered = echoes.is_filtered;
 }
 
+/* While a port is blocked elsewhere, a handover for another port could only lead to the next. */
+static bool has_blocked_port(const struct share_table *table)
+{
+    bool found = false;
+    for (size_t i = 0; i < table->port_count; i++) {
+        found |= table->ports[i].state == SHARE_PORT_BLOCKED;
+    }
+    return found;
+}
+
 static void probe_holder(struct beat_thread *thread, struct beat_forwarding *item,
                          struct beat_layout *layout)
 {
@@ -94,21 +104,32 @@ static void probe_holder(struct beat_thread *thread, struct beat_forwarding *ite
     for (size_t i = 0; i < layout->plan.node_count; i++) {
         holder |= (uint32_t)(layout->ids[i] == local->holder && i != layout->plan.self) << i;
     }
-    layout->plan.spread = local->offer.spread;
-    layout->plan.spread.port_count = local->offer.required_ports;
+    struct steer_spread *spread = &layout->plan.spread;
+    uint32_t required = MIN(local->offer.required_ports, spread->port_count);
+    if (has_blocked_port(&item->share->table)) {
+        spread->port_count = required;
+    }
     if (holder == 0 ||
         steer_probe(&thread->steers, &layout->plan, holder, 0, verdicts, NULL) != RC_OK) {
         checkup->holder = 0;
         return;
     }
     const struct steer_verdict *verdict = &verdicts[__builtin_ctz(holder)];
-    if (checkup->holder != local->holder || verdict->path == STEER_PATH_NO_PASSING) {
+    uint64_t ports = share_ports_digest(spread);
+    if (checkup->holder != local->holder || checkup->ports != ports ||
+        verdict->path == STEER_PATH_NO_PASSING) {
+        checkup->ports = ports;
         checkup->holder = local->holder;
         checkup->holder_ms = thread->now_ms;
     }
     bool is_final = thread->now_ms >= checkup->holder_ms + STEER_PROBE_VALID_MS;
-    local->health.reaches_holder = verdict->path == STEER_PATH_WORKS;
-    local->health.holder_port = is_final ? verdict->port.number : 0;
+    /* A route's listener may be too busy to reply, which is no fault of the node. */
+    bool works = verdict->path >= STEER_PATH_NO_REPLY;
+    for (size_t i = 0; i < required; i++) {
+        works &= verdict->works[i];
+    }
+    local->health.reaches_holder = works;
+    local->health.holder_port = is_final && !works ? verdict->port : (struct steer_port){0};
 }
 
 /* Without a holder, a node that gets packets from a router must find the dead nodes itself. */
@@ -172,7 +193,7 @@ void beat_checkup_run(struct beat_thread *thread, const struct beat_place *place
     }
     if (checkup->holder != share->local.holder) {
         health->reaches_holder = false;
-        health->holder_port = 0;
+        health->holder_port.number = 0;
     }
     health->evidence = place->offer.evidence;
     if (thread->now_ms >= place->offer.evidence_ms + EVIDENCE_AGE_MS) {

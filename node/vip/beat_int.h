@@ -48,6 +48,7 @@ struct beat_checkup {
     bool has_same_partner; /* the newest results are about it */
     struct symptom_history small, large, pauses;
     uint64_t holder;     /* that the node has probed without interruption */
+    uint64_t ports;      /* the digest of those that it has probed there */
     uint64_t holder_ms;  /* since then */
     uint64_t stale_ms;   /* since when it has probed all nodes, because its table is stale; or 0 */
     uint32_t lost_nodes; /* of its plan, which do not answer those probes */

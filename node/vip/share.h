@@ -72,7 +72,8 @@ struct share_reviews {
     uint64_t due_ms;
     uint64_t removed[SHARE_LOAD_REVIEWS];        /* weight, the newest first */
     struct symptom_rate baseline[SYMPTOM_COUNT]; /* of the rows that were sound */
-    unsigned harmful; /* consecutive reviews in which they were worse than that */
+    uint64_t cleared_ms; /* from then on, their rates have no failures from before that */
+    unsigned harmful;    /* consecutive reviews in which they were worse than that */
     unsigned retreats;
     uint64_t retreat_until_ms;   /* no weight is taken out until then */
     uint64_t inherited_until_ms; /* a symptom of the holder until then came with the address */
@@ -113,8 +114,9 @@ struct sharing {
     uint64_t tick_ms;
     uint64_t send_ms; /* of the next report, or the holder's next table for all */
     uint64_t poll_ms;
-    uint64_t ports_ms; /* when the holder's ports last changed */
-    uint64_t alone_ms; /* when the holder last had no working path to any node */
+    uint64_t ports_ms;          /* when the holder's ports last changed */
+    uint64_t alone_ms;          /* when the holder last had no working path to any node */
+    struct bucket_set filtered; /* the ports whose probes the holder's own firewall drops */
     struct share_reviews reviews;
     struct share_peer peers[SHARE_ROWS_MAX];
     uint8_t pages[SHARE_TABLE_BYTES_MAX]; /* of the table that is arriving */

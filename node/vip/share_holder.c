@@ -207,6 +207,12 @@ void share_probed(struct sharing *share, uint64_t id, const struct steer_verdict
     if (row->state > SHARE_NO_REPLY) {
         return;
     }
+    share->filtered = (struct bucket_set){0};
+    for (size_t i = 0; i < next.port_count; i++) {
+        if (verdict->is_filtered[i]) {
+            bucket_set_add(&share->filtered, i);
+        }
+    }
     enum share_state path = judge_path(share, verdict);
     if (path == SHARE_ACTIVE && row->state > SHARE_PROBING) {
         row->state = SHARE_PROBING;
@@ -454,6 +460,9 @@ void share_tick(struct sharing *share, uint64_t now_ms)
     own->addr = local->offer.addr;
     own->weight = local->offer.weight;
     own->is_filtered = local->health.is_filtered;
+    for (size_t i = 0; next.count > 1 && i < local->offer.required_ports; i++) {
+        own->is_filtered |= bucket_set_has(&share->filtered, i);
+    }
     own->mtu = local->health.mtu;
     next.is_multipath = local->offer.is_multipath;
     own->state = local->has_rules ? SHARE_ACTIVE : SHARE_NO_RULES;

@@ -111,7 +111,8 @@ struct steer_spread share_ports_judge(const struct sharing *share, struct share_
             enum share_state state = judge_at(share, peers[k], i, now_ms);
             if (state > verdict.state) {
                 verdict.state = state;
-                verdict.node = peers[k]->id;
+                bool is_own = state == SHARE_PORT_BLOCKED && bucket_set_has(&share->filtered, i);
+                verdict.node = is_own ? share->self : peers[k]->id;
             }
         }
         if (verdict.state != SHARE_PROBING) {

@@ -34,7 +34,7 @@ struct review {
     uint64_t now_ms;
     struct symptom_evidence evidence[SHARE_ROWS_MAX];
     struct share_case *cases[SHARE_ROWS_MAX];
-    uint16_t holder_port; /* that is blocked */
+    struct steer_port holder_port; /* that is blocked */
 };
 
 /* Whether the load of receiving all packets could cause it. */
@@ -71,7 +71,9 @@ static void gather(struct sharing *share, struct review *review)
             continue;
         } else if (row->state == SHARE_ACTIVE) {
             is_holder_reached |= health->reaches_holder;
-            review->holder_port = MAX(review->holder_port, health->holder_port);
+            if (health->holder_port.number != 0) {
+                review->holder_port = health->holder_port;
+            }
         }
         review->evidence[i] = health->evidence;
         mtu = MAX(mtu, row->mtu);
@@ -79,7 +81,8 @@ static void gather(struct sharing *share, struct review *review)
     for (size_t i = 0; i < table->count; i++) {
         const struct share_row *row = &table->rows[i];
         struct symptom_measure *measures = review->evidence[i].measures;
-        bool is_blocked = row->id == share->self && review->holder_port != 0 && !is_holder_reached;
+        bool is_blocked =
+            row->id == share->self && review->holder_port.number != 0 && !is_holder_reached;
         measures[SYMPTOM_BLOCKED] = symptom_certain(100U * is_blocked);
         if (row->mtu != 0) {
             measures[SYMPTOM_SMALL_MTU] = symptom_certain(100U * (row->mtu < mtu));
@@ -132,7 +135,7 @@ static void confirm(struct review *review, size_t at, struct share_diagnosis fou
         course->until_ms = now_ms + (HOLD_MS * pace_of(found.symptom) << course->relapses);
     }
     if (found.symptom == SYMPTOM_BLOCKED) {
-        row->port = (struct steer_port){review->holder_port, IPPROTO_TCP, 0};
+        row->port = review->holder_port;
     }
     if (row->id == review->table->version.author && can_follow_address(diagnosis->symptom) &&
         now_ms < review->state->inherited_until_ms) {
@@ -201,38 +204,45 @@ static bool is_sound(const struct review *review, size_t at)
 }
 
 /* The rate of the nodes that were sound, without those that are losing their own clients. */
-static struct symptom_rate rate_of_the_rest(const struct review *review, size_t symptom)
+static struct symptom_measure measure_the_rest(const struct review *review, size_t symptom)
 {
-    struct symptom_rate rates[SHARE_ROWS_MAX];
+    struct symptom_rate recent[SHARE_ROWS_MAX], longer[SHARE_ROWS_MAX];
     size_t count = 0;
     for (size_t i = 0; i < review->table->count; i++) {
         bool is_stuck = review->table->rows[i].diagnosis.restraint != SHARE_UNRESTRAINED;
         if (review->cases[i]->was_sound && (is_sound(review, i) || is_stuck)) {
-            rates[count++] = review->evidence[i].measures[symptom].recent;
+            recent[count] = review->evidence[i].measures[symptom].recent;
+            longer[count++] = review->evidence[i].measures[symptom].longer;
         }
     }
-    return symptom_pool(rates, count);
+    return (struct symptom_measure){symptom_pool(recent, count), symptom_pool(longer, count)};
 }
 
-/* A limit that the loads do not show, such as a link's, appears as failures at the other nodes. */
+/* A limit that the loads do not show, such as a cloud's, appears as failures at the other nodes. */
 static void watch_for_harm(struct review *review)
 {
     struct share_reviews *state = review->state;
     bool is_untouched = state->removed[0] == 0 || state->baseline[SYMPTOM_STARVED].trials == 0;
-    bool is_harmful = false;
+    bool is_harmful = false, has_bad_link = false;
     for (size_t i = 0; is_untouched && i < review->table->count; i++) {
         review->cases[i]->was_sound = is_sound(review, i);
+        enum symptom symptom = review->table->rows[i].diagnosis.symptom;
+        has_bad_link |= symptom >= SYMPTOM_SMALL_MTU && symptom <= SYMPTOM_LARGE_LOSS;
     }
     for (size_t symptom = SYMPTOM_STARVED; symptom < SYMPTOM_COUNT; symptom++) {
-        const struct symptom_rate rate = rate_of_the_rest(review, symptom);
+        const struct symptom_measure rest = measure_the_rest(review, symptom);
         struct symptom_rate *baseline = &state->baseline[symptom];
         if (is_untouched || baseline->trials == 0) {
-            *baseline = rate;
+            *baseline = rest.longer;
         }
-        is_harmful |= rate.percent >= baseline->percent + HARM_PERCENT &&
-                      symptom_exceeds(rate, *baseline, true);
+        if (has_bad_link && rest.recent.percent >= HARM_PERCENT) { /* it passed their packets */
+            state->cleared_ms = review->now_ms + SYMPTOM_RECENT_MS + REPORT_AGE_MS;
+        }
+        is_harmful |= !is_untouched && rest.recent.percent >= baseline->percent + HARM_PERCENT &&
+                      (symptom_exceeds(rest.recent, *baseline, true) ||
+                       symptom_exceeds(rest.longer, *baseline, true));
     }
-    state->harmful = is_harmful ? state->harmful + 1 : 0;
+    state->harmful = is_harmful && review->now_ms >= state->cleared_ms ? state->harmful + 1 : 0;
     if (review->now_ms >= state->retreat_until_ms + MEMORY_MS) {
         state->retreats = 0;
     }

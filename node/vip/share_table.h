@@ -112,8 +112,8 @@ struct share_health {
     struct symptom_evidence evidence;
     uint16_t mtu;
     bool is_filtered;
-    bool reaches_holder;  /* its probes pass on all required ports */
-    uint16_t holder_port; /* one on which they fail, or 0 */
+    bool reaches_holder;           /* its probes pass on all ports that it tests */
+    struct steer_port holder_port; /* one on which they fail, or 0 */
 };
 
 /* What a node tells the holder. */

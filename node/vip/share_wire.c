@@ -152,7 +152,7 @@ static void code_health(struct codec *codec, struct share_health *health)
     health->mtu = (uint16_t)code_number(codec, health->mtu, UINT16_MAX);
     code_flag(codec, &health->is_filtered);
     code_flag(codec, &health->reaches_holder);
-    health->holder_port = (uint16_t)code_number(codec, health->holder_port, UINT16_MAX);
+    code_port(codec, &health->holder_port);
     health->evidence.load = (uint8_t)code_number(codec, health->evidence.load, 100);
     for (size_t i = SYMPTOM_NONE + 1; i < SYMPTOM_COUNT; i++) {
         code_rate(codec, &health->evidence.measures[i].recent);

@@ -264,13 +264,15 @@ static bool send_echo(const struct round *round, size_t node, uint32_t token, si
                       (struct probe){first, true, TH_RST, HOPS_SENT, token, padded_len});
 }
 
-static void probe_port(const struct round *round, size_t node, struct steer_port port)
+static bool probe_port(const struct round *round, size_t node, struct steer_port port)
 {
     uint32_t token = token_of(round, node, ANSWER_ARRIVED, port);
-    send_probe(round, node, (struct probe){port, false, TH_SYN, HOPS_SENT, token, 0});
+    bool is_sent =
+        send_probe(round, node, (struct probe){port, false, TH_SYN, HOPS_SENT, token, 0});
     if (port.protocol == IPPROTO_TCP) {
         send_probe(round, node, (struct probe){port, false, TH_RST, STAGE_RETURNED, token, 0});
     }
+    return is_sent;
 }
 
 /* ---- answers ---- */
@@ -375,7 +377,7 @@ int steer_probe(const struct steers *steers, const struct steer_plan *plan, uint
         size_t count = (targets >> i & 1) != 0 ? plan->spread.port_count : 1;
         /* A node without rules would take a datagram for a client's. */
         for (size_t k = 0; ret_verdicts[i].path != STEER_PATH_NO_PASSING && k < count; k++) {
-            probe_port(&round, i, ports[k]);
+            ret_verdicts[i].is_filtered[k] = !probe_port(&round, i, ports[k]);
         }
     }
     ret_verdicts[plan->self].path = STEER_PATH_WORKS;

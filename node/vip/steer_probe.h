@@ -21,9 +21,11 @@ enum steer_path {
 
 struct steer_verdict {
     enum steer_path path;
-    struct steer_port port;      /* the first that fails */
-    bool works[STEER_PORTS_MAX]; /* for each port of the plan */
-    uint32_t silent_ms; /* since a probe of the first port arrived; at most STEER_PROBE_VALID_MS */
+    struct steer_port port;            /* the first that fails */
+    bool works[STEER_PORTS_MAX];       /* for each port of the plan */
+    bool is_filtered[STEER_PORTS_MAX]; /* this machine's firewall has dropped the new probe */
+    /* Since a probe of the first port arrived; at most STEER_PROBE_VALID_MS. */
+    uint32_t silent_ms;
 };
 
 /*

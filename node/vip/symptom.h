@@ -37,7 +37,7 @@ struct symptom_measure {
 
 struct symptom_evidence {
     struct symptom_measure measures[SYMPTOM_COUNT];
-    uint8_t load; /* the used percentage of its CPUs, its workers' time or its connections */
+    uint8_t load; /* the used percentage of its CPUs, workers, connections or link */
 };
 
 /* For a value that is not a sample. */

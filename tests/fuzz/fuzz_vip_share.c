@@ -33,6 +33,9 @@ static void feed(struct sharing *share, const uint8_t *record, size_t len, uint6
     } else if (op == OP_REPORT && share_report_decode(body, len, &report) == RC_OK) {
         report.version = share->table.version;
         share_take_report(share, node, &report, now_ms);
+        if (node % 8 == 7) {
+            share->local.health = report.health;
+        }
     } else if (op == OP_HOLDER) {
         share_take(share, node, (enum share_handover)(len % 3), now_ms);
         share->local.holder = share->self;

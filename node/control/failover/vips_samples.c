@@ -6,6 +6,7 @@
 #include "node/control/failover/vips_int.h"
 #include "node/proxy/api/proxy.h"
 #include "node/vip/address_use.h"
+#include "node/vip/link_load.h"
 
 #include <time.h>
 
@@ -18,6 +19,7 @@ enum {
 struct address_samples {
     uint64_t key;
     uint64_t sampled_ms;
+    struct link_load link;
     struct symptom_tally handshakes, transfers;
     struct symptom_evidence evidence;
 };
@@ -114,6 +116,8 @@ static void add_evidence(struct vips *vips, const struct vip_entry *entry,
     struct address_samples *samples = samples_of(vips->samples, entry->key);
     if (now_ms >= samples->sampled_ms + SAMPLE_MS) {
         sample_address(vips, &entry->addr, &view->table, samples, now_ms);
+        uint8_t link_load = link_load_sample(&samples->link, entry->ifindex, now_ms);
+        samples->evidence.load = MAX(samples->evidence.load, link_load);
     }
     offer->evidence = samples->evidence;
     offer->evidence_ms = samples->sampled_ms;

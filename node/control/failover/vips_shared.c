@@ -295,7 +295,8 @@ double vips_share_of(const struct vips *vips, const struct vip_entry *entry, uin
 static char *describe_state(const struct share_table *table, const struct share_row *row)
 {
     bool is_holder_filtered = share_table_find(table, table->version.author)->is_filtered;
-    if (row->is_filtered || (row->state == SHARE_NO_PASSING && is_holder_filtered)) {
+    bool is_unreached = row->state == SHARE_NO_PASSING || row->state == SHARE_PORT_BLOCKED;
+    if (row->is_filtered || (is_unreached && is_holder_filtered)) {
         return mem_printf("%s firewall drops the packets that it passes on; allow outgoing packets "
                           "to the address",
                           row->is_filtered ? "its" : "the holder's");
@@ -451,11 +452,14 @@ void vips_share_warnings(const struct vips *vips, const struct vip_entry *entry,
                                            (uint16_t)(port->port.number + port->port.more)};
             char text[PORT_SPAN_TEXT_MAX];
             status_append(&status->warnings, &status->n_warnings,
-                          mem_printf("the holder serves %s port %s alone, because it is %s on %s",
+                          mem_printf("the holder serves %s port %s alone, because it is %s on %s%s",
                                      port->port.protocol == IPPROTO_UDP ? "UDP" : "TCP",
                                      port_span_format(span, text),
                                      port->state == SHARE_OTHER_PORTS ? "not open" : "blocked",
-                                     vips_member_name(vips, port->node, name)));
+                                     vips_member_name(vips, port->node, name),
+                                     port->node == view->table.version.author
+                                         ? " for outgoing packets"
+                                         : ""));
         }
     }
     const struct share_row *row = row_of(vips, entry->key, deaf.member);

@@ -54,8 +54,8 @@ static char *describe_symptom(const struct share_row *row)
     case SYMPTOM_LARGE_LOSS:
         return mem_strdup("its link loses large packets; check the MTU of its switch port");
     case SYMPTOM_BLOCKED:
-        return mem_printf("probes of its TCP port %u fail; check its firewall and conntrack table",
-                          row->port.number);
+        return mem_printf("probes of its %s port %u fail; check its firewall and conntrack table",
+                          row->port.protocol == IPPROTO_UDP ? "UDP" : "TCP", row->port.number);
     case SYMPTOM_STARVED:
         return mem_strdup(
             "its workers mostly wait for a CPU; check its CPU limit and other programs");

@@ -81,7 +81,8 @@ static const struct share_table *table_of(uint64_t id)
 static size_t bucket_at(uint64_t id, const struct flow *flow)
 {
     uint32_t needed = flow->port - (uint32_t)EXTRA_PORT + 2; /* port 82 is never spread */
-    return table_of(id)->spread.port_count >= needed ? flow->hash : STEER_REST;
+    size_t bucket = table_of(id)->spread.is_by_client ? STEER_BUCKETS - 1 - flow->hash : flow->hash;
+    return table_of(id)->spread.port_count >= needed ? bucket : STEER_REST;
 }
 
 /* The first other node after `after` that keeps the flow's bucket, as `id` sees it, or 0. */
@@ -89,7 +90,8 @@ static uint64_t next_keeper(uint64_t id, const struct flow *flow, uint64_t after
 {
     for (size_t i = 0; i < table_of(id)->count; i++) {
         const struct share_row *row = &table_of(id)->rows[i];
-        if (row->id > after && row->id != id && bucket_set_has(&row->keeps, bucket_at(id, flow))) {
+        if (row->id > after && row->id != id && row->state != SHARE_SILENT &&
+            bucket_set_has(&row->keeps, bucket_at(id, flow))) {
             return row->id;
         }
     }
@@ -158,8 +160,10 @@ static void run_node(struct node *node)
     }
     for (size_t i = 0; share_is_author(share) && i < share->table.count; i++) {
         const struct share_row *row = &share->table.rows[i];
-        const struct steer_verdict verdict = {.path = STEER_PATH_WORKS,
-                                              .works = {true, row->id != sim.blocks_extra_port}};
+        const struct steer_verdict verdict = {
+            .path = STEER_PATH_WORKS,
+            .works = {true, row->id != sim.blocks_extra_port},
+            .silent_ms = sim.nodes[row->id].is_up ? 0 : STEER_PROBE_VALID_MS};
         if (row->state <= SHARE_PROBING && share->table.spread.port_count > 0 && draw(3) == 0) {
             share_probed(share, row->id, &verdict, sim.now_ms);
         }
@@ -257,6 +261,7 @@ static void change_something(void)
     } else if (choice == 5) {
         sim.offer.spread.port_count = 1 + (uint32_t)draw(2);
         sim.blocks_extra_port = draw(3) == 0 ? id : 0;
+        sim.offer.spread.is_by_client = draw(2) == 0;
     } else if (choice == 6) {
         sim.offer.is_shared = draw(3) > 0;
     } else if (has_row && sim.now_ms > sim.taken_ms + 500) {
@@ -324,9 +329,52 @@ static void a_silent_node_loses_its_buckets_unless_it_upgrades(void **state UNUS
     assert_int_equal(buckets_of(2), 0);
     assert_true(buckets_of(3) > 0);
     run(DETECTION_MS / 2, true);
+    assert_true(share_table_find(table_of(4), 2)->is_absent);
+    run(4000, true);
     assert_null(share_table_find(table_of(4), 2));
     run(SHARE_PATIENCE_MS, true);
     assert_null(share_table_find(table_of(4), 3));
+}
+
+static void a_silent_node_stays_a_keeper_while_it_answers_and_delays_no_step(void **state UNUSED)
+{
+    begin(1, 4);
+    const struct share_row before = *share_table_find(table_of(1), 2);
+    kill_node(2);
+    sim.nodes[3].share.local.offer.weight = 0;
+    memset(sim.flows, 0, sizeof(sim.flows));
+    for (int i = 0; i < 100; i++) {
+        const struct steer_verdict verdict = {.path = STEER_PATH_WORKS, .works = {true}};
+        share_probed(&sim.nodes[1].share, 2, &verdict, sim.now_ms);
+        run(300, false);
+    }
+    const struct share_row *row = share_table_find(table_of(4), 2);
+    assert_true(row != NULL && !row->is_absent && buckets_of(2) + buckets_of(3) == 0);
+    assert_memory_equal(&row->keeps, &before.keeps, sizeof(before.keeps));
+    run(6000, false);
+    assert_null(share_table_find(table_of(4), 2));
+}
+
+static const struct share_row *overload_holder(void)
+{
+    for (uint64_t id = 1; id <= sim.size; id++) {
+        sim.nodes[id].share.local.health.evidence.measures[SYMPTOM_LOSS] =
+            symptom_certain(id == sim.holder ? 50 : 0);
+    }
+    run(5000, true);
+    return share_table_find(table_of(sim.holder), sim.holder);
+}
+
+static void a_symptom_that_follows_the_address_moves_it_once(void **state UNUSED)
+{
+    begin(1, 4);
+    assert_true(share_row_is_bad_entry(overload_holder()) && buckets_of(1) == 0);
+    move_address(2, SHARE_FROM_PEER);
+    for (int i = 0; i < 6; i++) {
+        const struct share_row *row = overload_holder();
+        assert_true(row->diagnosis.restraint == SHARE_OF_HOLDER && !share_row_is_bad_entry(row));
+    }
+    assert_true(buckets_of(1) == 69 && buckets_of(2) == 49);
 }
 
 static void fail_probe(uint64_t id)
@@ -428,6 +476,8 @@ static void the_largest_table_has_an_encoding(void **state UNUSED)
     assert_int_equal(share_table_decode(bytes, len, &back), RC_OK);
     assert_int_equal(back.count, SHARE_ROWS_MAX);
     assert_int_equal(back.spread.ports[0].more, 2767);
+    size_t released_len = len - 2 - 8UL * SHARE_ROWS_MAX; /* what 0.5 sends */
+    assert_int_equal(share_table_decode(bytes, released_len, &back), RC_OK);
 }
 
 int main(void)
@@ -435,6 +485,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connections_survive_random_changes),
         cmocka_unit_test(shares_follow_the_weights),
+        cmocka_unit_test(a_silent_node_stays_a_keeper_while_it_answers_and_delays_no_step),
+        cmocka_unit_test(a_symptom_that_follows_the_address_moves_it_once),
         cmocka_unit_test(a_silent_node_loses_its_buckets_unless_it_upgrades),
         cmocka_unit_test(connections_outlast_a_failure_of_all_paths),
         cmocka_unit_test(probes_that_were_not_sent_do_not_fail),
