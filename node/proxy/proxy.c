@@ -385,8 +385,7 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
     uint64_t files = files_for_traffic(workers);
     struct proxy *proxy = mem_new(sizeof(*proxy));
     proxy->connections.max = MIN(config->connections_max, files);
-    proxy->files = files;
-    proxy->cpus = cpu_count();
+    proxy->capacity = (struct proxy_capacity){files / 2, cpu_count()};
     range_budget_init(&proxy->ranges, files);
     proxy->connections.equal_share = (proxy->connections.max + workers - 1) / workers;
     catalog_init(&proxy->catalog, workers);
@@ -751,7 +750,8 @@ uint64_t proxy_connections(const struct proxy *proxy)
 struct proxy_capacity proxy_capacity(const struct proxy *proxy)
 {
     uint64_t max = proxy->connections.max;
-    return (struct proxy_capacity){max != 0 ? max : proxy->files / 2, proxy->cpus};
+    return (struct proxy_capacity){max != 0 ? max : proxy->capacity.connections,
+                                   proxy->capacity.cpus};
 }
 
 static uint64_t stat_total(const struct proxy *proxy, enum stat_id id)

@@ -14,6 +14,8 @@ enum {
     HOLDER_ROUNDS = 3,
     EVIDENCE_AGE_MS = 2500,
     LOST_ROUNDS = 5,
+    GATEWAY_WAIT_MS = 30,
+    GATEWAY_LOSSES = 3,
 };
 
 static uint64_t round_ms(const struct beat_thread *thread)
@@ -38,6 +40,11 @@ static void count_pauses(struct beat_checkup *checkup, uint64_t now_ms)
     }
 }
 
+static bool can_echo(const struct share_row *row)
+{
+    return row->state != SHARE_SILENT && row->state < SHARE_NO_RULES;
+}
+
 /* A node keeps its partner until an echo is lost, so only its own faults cause lasting loss. */
 static size_t choose_partner(const struct beat_forwarding *item, const struct beat_layout *layout)
 {
@@ -52,8 +59,7 @@ static size_t choose_partner(const struct beat_forwarding *item, const struct be
     }
     for (size_t i = first; i < first + plan->node_count; i++) {
         size_t at = i % plan->node_count;
-        enum share_state state = share_table_find(&item->share->table, layout->ids[at])->state;
-        if (at != plan->self && state != SHARE_SILENT && state < SHARE_NO_RULES) {
+        if (at != plan->self && can_echo(share_table_find(&item->share->table, layout->ids[at]))) {
             return at;
         }
     }
@@ -82,6 +88,56 @@ static void test_link(struct beat_thread *thread, struct beat_forwarding *item,
         checkup->partner = row->id;
     }
     health->is_filtered = echoes.is_filtered;
+}
+
+/* Both nodes of a pair lose the same echoes. The gateway shows whose link is at fault. */
+static bool needs_gateway(const struct beat_forwarding *item)
+{
+    size_t partners = 0;
+    for (size_t i = 0; i < item->share->table.count; i++) {
+        const struct share_row *row = &item->share->table.rows[i];
+        partners += row->id != item->share->self && can_echo(row);
+    }
+    uint8_t percent = symptom_history_measure(&item->checkup.small).longer.percent;
+    return partners == 1 && percent > 0 && percent < 100;
+}
+
+static void probe_gateway(struct beat_thread *thread, int ifindex, struct beat_forwarding *item)
+{
+    static const struct addr families[] = {{.sa.sa_family = AF_INET}, {.sa.sa_family = AF_INET6}};
+    for (size_t i = 0; i < ARRAY_LEN(families) && needs_gateway(item); i++) {
+        if (vip_net_probe_gateway(thread->net, &families[i], ifindex, item->key, GATEWAY_WAIT_MS,
+                                  thread->now_ms) == RC_OK) {
+            vip_net_repeat_probe(thread->net, item->key, UINT32_MAX, thread->now_ms); /* never */
+            return;
+        }
+    }
+    item->checkup.gateway = (struct symptom_history){0};
+}
+
+bool beat_checkup_probed(struct beat_thread *thread, uint64_t id, bool has_responded)
+{
+    for (size_t i = 0; i < thread->forwarding_count; i++) {
+        if (thread->forwardings[i].key == id) {
+            symptom_history_add(&thread->forwardings[i].checkup.gateway, !has_responded);
+            return true;
+        }
+    }
+    return false;
+}
+
+static void measure_link(const struct beat_forwarding *item, struct share_health *health)
+{
+    const struct beat_checkup *checkup = &item->checkup;
+    struct symptom_measure *loss = &health->evidence.measures[SYMPTOM_LOSS];
+    int losses = __builtin_popcount(checkup->gateway.failures);
+    symptom_measure_echoes(&checkup->small, &checkup->large, &health->evidence);
+    health->loses_small_echoes = loss->longer.percent > 0;
+    if (checkup->gateway.count > 0 && losses == 0) {
+        loss->recent.percent = loss->longer.percent = 0;
+    } else if (needs_gateway(item) && losses < GATEWAY_LOSSES) {
+        *loss = (struct symptom_measure){0};
+    }
 }
 
 /* While a port is blocked elsewhere, a handover for another port could only lead to the next. */
@@ -163,6 +219,7 @@ static void run_round(struct beat_thread *thread, const struct beat_place *place
     beat_rules_lay_out(thread, place, item, &layout);
     item->share->local.health.mtu = steer_link_mtu(&thread->steers, place->at.ifindex);
     test_link(thread, item, &layout);
+    probe_gateway(thread, place->at.ifindex, item);
     if (item->share->table.is_multipath && share_is_stale(item->share, thread->now_ms)) {
         probe_all(thread, checkup, &layout.plan);
         checkup->holder = 0;
@@ -200,5 +257,5 @@ void beat_checkup_run(struct beat_thread *thread, const struct beat_place *place
         health->evidence = (struct symptom_evidence){.load = place->offer.evidence.load};
     }
     health->evidence.measures[SYMPTOM_PAUSES] = symptom_history_measure(&checkup->pauses);
-    symptom_measure_echoes(&checkup->small, &checkup->large, &health->evidence);
+    measure_link(item, health);
 }

@@ -46,7 +46,7 @@ struct beat_checkup {
     uint32_t serial;
     uint64_t partner;      /* of the last echoes; 0: none were sent */
     bool has_same_partner; /* the newest results are about it */
-    struct symptom_history small, large, pauses;
+    struct symptom_history small, large, gateway, pauses;
     uint64_t holder;     /* that the node has probed without interruption */
     uint64_t ports;      /* the digest of those that it has probed there */
     uint64_t holder_ms;  /* since then */
@@ -197,6 +197,9 @@ void beat_rules_probe(struct beat_thread *thread, const struct beat_place *place
 /* Sends the probes that are due, and updates local.health. */
 void beat_checkup_run(struct beat_thread *thread, const struct beat_place *place,
                       struct beat_forwarding *item);
+
+/* Takes the result of a probe of the link. Returns false if the id is not one of its own. */
+bool beat_checkup_probed(struct beat_thread *thread, uint64_t id, bool has_responded);
 
 static inline uint64_t beat_checkup_due(const struct beat_forwarding *item)
 {

@@ -37,7 +37,8 @@ static uint64_t key_of(const struct beat_thread *thread, const struct addr *addr
 static void on_probe_done(void *ctx, uint64_t id, const uint8_t *mac)
 {
     struct beat_thread *thread = ctx;
-    if (gateway_watch_probed(&thread->gateways, id, mac != NULL)) {
+    if (gateway_watch_probed(&thread->gateways, id, mac != NULL) ||
+        beat_checkup_probed(thread, id, mac != NULL)) {
         return;
     }
     if ((id & 1) != 0) {

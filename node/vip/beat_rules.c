@@ -153,13 +153,19 @@ void beat_rules_apply(struct beat_thread *thread, const struct beat_place *place
     item->retry_ms = share->local.has_rules ? 0 : thread->now_ms + RETRY_MS;
 }
 
+static bool is_lossy(const struct share_health *health)
+{
+    uint8_t percent = health->evidence.measures[SYMPTOM_LARGE_LOSS].longer.percent;
+    return percent > 0 && percent < 100;
+}
+
 void beat_rules_probe(struct beat_thread *thread, const struct beat_place *place,
                       struct beat_forwarding *item)
 {
     struct sharing *share = item->share;
     struct steer_verdict verdicts[STEER_NODES_MAX];
     struct beat_layout layout;
-    uint32_t targets = 0, brief = 0, silent = 0;
+    uint32_t targets = 0, silent = 0;
     if (!share_is_author(share) || !share->local.has_rules || share->table.spread.port_count == 0 ||
         thread->now_ms < item->probe_ms) {
         return;
@@ -177,21 +183,20 @@ void beat_rules_probe(struct beat_thread *thread, const struct beat_place *place
         const struct share_row *row = share_table_find(&share->table, layout.ids[i]);
         enum share_state state = row->state;
         /* A lossy path needs more probes, so that it is not taken for a blocked one. */
-        bool is_unsure = row->diagnosis.symptom != SYMPTOM_NONE ||
-                         share->local.health.evidence.measures[SYMPTOM_LOSS].recent.percent > 0 ||
-                         state == SHARE_NO_PASSING;
-        brief |= (uint32_t)(is_unsure && bucket_set_count(&row->keeps) > 0) << i;
+        const struct share_peer *peer = share_peer_of(share, row->id, thread->now_ms);
+        bool is_unsure = state == SHARE_PROBING || is_lossy(&share->local.health) ||
+                         is_lossy(&peer->report.health) ||
+                         (state == SHARE_NO_PASSING && bucket_set_count(&row->keeps) > 0);
         silent |= (uint32_t)(state == SHARE_SILENT) << i;
         if (i != layout.plan.self && state <= SHARE_NO_REPLY &&
-            round % (state == SHARE_PROBING ? groups : ROUNDS) == i % groups) {
+            round % (is_unsure ? groups : ROUNDS) == i % groups) {
             targets |= UINT32_C(1) << i;
         }
     }
-    if ((targets | brief | silent) == 0) {
+    if ((targets | silent) == 0) {
         return;
     }
-    if (steer_probe(&thread->steers, &layout.plan, targets, brief | silent, verdicts, NULL) !=
-        RC_OK) {
+    if (steer_probe(&thread->steers, &layout.plan, targets, silent, verdicts, NULL) != RC_OK) {
         share_probes_missed(share, thread->now_ms);
         return;
     }

@@ -112,6 +112,7 @@ struct share_health {
     struct symptom_evidence evidence;
     uint16_t mtu;
     bool is_filtered;
+    bool loses_small_echoes;       /* not encoded */
     bool reaches_holder;           /* its probes pass on all ports that it tests */
     struct steer_port holder_port; /* one on which they fail, or 0 */
 };

@@ -104,7 +104,7 @@ const char *vips_common_loss_text(const struct beat_share_view *view)
         large->recent.percent == 0) {
         return "";
     }
-    return measures[SYMPTOM_LOSS].longer.percent > 0
+    return view->health.loses_small_echoes
                ? "packets between the nodes are lost; check their cables, the switch and its load"
                : "large packets between the nodes are lost; check the MTU of the switch";
 }

@@ -61,8 +61,7 @@ struct proxy {
     int key_log;                         /* descriptor; -1: none */
     _Atomic(struct settings *) settings; /* immutable once published */
     struct conn_limit connections;
-    uint64_t files; /* the descriptors for traffic */
-    size_t cpus;
+    struct proxy_capacity capacity; /* without listen.maxConnections */
     struct worker **workers;
     size_t worker_count;
     struct addr *listen_addrs;

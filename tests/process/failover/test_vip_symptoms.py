@@ -62,12 +62,13 @@ def test_clients_reveal_what_probes_miss(fleet, fault, index, name, says):
 @pytest.mark.timing
 @pytest.mark.parametrize("fault, index, size, says", [
     (faults.full_conntrack, 0, 3, "conntrack table"),
-    (faults.lossy_cable, 0, 3, "loses packets"),
+    (faults.lossy_cable, 0, 2, "loses packets"),
     (faults.small_switch_port, 1, 3, "loses large packets"),
     (faults.small_mtu, 0, 2, "MTU of 1400"),
     (faults.short_pauses, 1, 3, "is paused"),
     (faults.output_filter, 0, 3, "its firewall drops the packets that it passes on"),
     full(faults.closed_port, 0, 2, "TCP port 443"),
+    full(faults.lossy_cable, 0, 3, "loses packets"),
     full(faults.lossy_cable, 1, 8, "loses packets"),
     full(faults.small_switch_port, 0, 4, "loses large packets"),
     full(faults.long_pauses, 1, 4, "is paused"),
