@@ -29,13 +29,18 @@ enum {
 };
 
 struct review {
+    struct sharing *share;
     struct share_reviews *state;
     struct share_table *table;
     uint64_t now_ms;
     struct symptom_evidence evidence[SHARE_ROWS_MAX];
-    struct share_case *cases[SHARE_ROWS_MAX];
     struct steer_port holder_port; /* that is blocked */
 };
+
+static struct share_case *case_of(const struct review *review, size_t at)
+{
+    return &share_peer_of(review->share, review->table->rows[at].id, review->now_ms)->course;
+}
 
 /* Whether the load of receiving all packets could cause it. */
 static bool can_follow_address(enum symptom symptom)
@@ -55,8 +60,9 @@ void share_review_begin(struct sharing *share, const struct share_row *former, u
 
 /* ---- diagnoses ---- */
 
-static void gather(struct sharing *share, struct review *review)
+static void gather(struct review *review)
 {
+    struct sharing *share = review->share;
     const struct share_table *table = review->table;
     uint16_t mtu = 0;
     bool is_holder_reached = false;
@@ -64,7 +70,6 @@ static void gather(struct sharing *share, struct review *review)
         const struct share_row *row = &table->rows[i];
         struct share_peer *peer = share_peer_of(share, row->id, review->now_ms);
         const struct share_health *health = &peer->report.health;
-        review->cases[i] = &peer->course;
         if (row->id == share->self) {
             health = &share->local.health;
         } else if (review->now_ms >= peer->heard_ms + REPORT_AGE_MS) {
@@ -119,7 +124,7 @@ static void confirm(struct review *review, size_t at, struct share_diagnosis fou
 {
     struct share_row *row = &review->table->rows[at];
     struct share_diagnosis *diagnosis = &row->diagnosis;
-    struct share_case *course = review->cases[at];
+    struct share_case *course = case_of(review, at);
     uint64_t now_ms = review->now_ms;
     bool is_new = now_ms >= course->until_ms;
     if (is_new) {
@@ -148,14 +153,14 @@ static bool should_fall(const struct review *review, size_t at)
 {
     const struct share_diagnosis *diagnosis = &review->table->rows[at].diagnosis;
     return diagnosis->symptom != SYMPTOM_NONE && diagnosis->restraint <= SHARE_NO_ROOM &&
-           review->now_ms < review->cases[at]->until_ms;
+           review->now_ms < case_of(review, at)->until_ms;
 }
 
 static void diagnose(struct review *review, size_t at)
 {
     struct share_row *row = &review->table->rows[at];
     struct share_diagnosis *diagnosis = &row->diagnosis;
-    struct share_case *course = review->cases[at];
+    struct share_case *course = case_of(review, at);
     if (diagnosis->restraint == SHARE_OF_HOLDER && row->id != review->table->version.author) {
         *diagnosis = (struct share_diagnosis){0};
     }
@@ -200,7 +205,7 @@ static uint64_t removed_weight(const struct share_table *table)
 static bool is_sound(const struct review *review, size_t at)
 {
     return review->table->rows[at].diagnosis.symptom == SYMPTOM_NONE &&
-           review->cases[at]->suspicion == 0;
+           case_of(review, at)->suspicion == 0;
 }
 
 /* The rate of the nodes that were sound, without those that are losing their own clients. */
@@ -210,7 +215,7 @@ static struct symptom_measure measure_the_rest(const struct review *review, size
     size_t count = 0;
     for (size_t i = 0; i < review->table->count; i++) {
         bool is_stuck = review->table->rows[i].diagnosis.restraint != SHARE_UNRESTRAINED;
-        if (review->cases[i]->was_sound && (is_sound(review, i) || is_stuck)) {
+        if (case_of(review, i)->was_sound && (is_sound(review, i) || is_stuck)) {
             recent[count] = review->evidence[i].measures[symptom].recent;
             longer[count++] = review->evidence[i].measures[symptom].longer;
         }
@@ -225,7 +230,7 @@ static void watch_for_harm(struct review *review)
     bool is_untouched = state->removed[0] == 0 || state->baseline[SYMPTOM_STARVED].trials == 0;
     bool is_harmful = false, has_bad_link = false;
     for (size_t i = 0; is_untouched && i < review->table->count; i++) {
-        review->cases[i]->was_sound = is_sound(review, i);
+        case_of(review, i)->was_sound = is_sound(review, i);
         enum symptom symptom = review->table->rows[i].diagnosis.symptom;
         has_bad_link |= symptom >= SYMPTOM_SMALL_MTU && symptom <= SYMPTOM_LARGE_LOSS;
     }
@@ -311,8 +316,8 @@ void share_review(struct sharing *share, struct share_table *next, uint64_t now_
         return;
     }
     state->due_ms = now_ms + REVIEW_MS;
-    struct review review = {.state = state, .table = next, .now_ms = now_ms};
-    gather(share, &review);
+    struct review review = {.share = share, .state = state, .table = next, .now_ms = now_ms};
+    gather(&review);
     for (size_t i = 0; i < next->count; i++) {
         diagnose(&review, i);
     }
