@@ -426,7 +426,7 @@ struct choice {
     int rank;
 };
 
-/* Prefers the subnet of the virtual address, and then a link-local address. */
+/* Prefers the subnet of the virtual address, and then a link-local or the advertised address. */
 static void consider_address(void *arg, const struct netlink_address *one)
 {
     struct choice *choice = arg;
@@ -440,7 +440,8 @@ static void consider_address(void *arg, const struct netlink_address *one)
     if (cidr_has(&subnet, choice->virtual.addr, ip.len)) {
         /* During a renumbering, the other address is about to be deleted. */
         rank = cidr_has(&choice->advertised, ip.addr, ip.len) ? 4 : 3;
-    } else if (ip.len == 16 && IN6_IS_ADDR_LINKLOCAL(&one->address.in6.sin6_addr)) {
+    } else if (ip.len == 16 ? IN6_IS_ADDR_LINKLOCAL(&one->address.in6.sin6_addr)
+                            : cidr_has(&choice->advertised, ip.addr, ip.len)) {
         rank = 2;
     }
     if (rank > choice->rank) {

@@ -222,7 +222,7 @@ static void make_offer(struct vips *vips, struct vip_entry *entry, bool is_ready
     if (!offer->is_shared && (view == NULL || view->table.spread.port_count == 0)) {
         return;
     }
-    if (now_ms >= state->link_addr_due_ms) {
+    if (entry->ifindex != 0 && now_ms >= state->link_addr_due_ms) { /* 0 would include `lo` */
         struct addr found = {0};
         state->link_addr_due_ms = now_ms + LINK_ADDRESS_MS;
         if (steer_link_address(&entry->addr, entry->ifindex,
