@@ -69,6 +69,7 @@ static void lay_out(struct beat_thread *thread, const struct beat_place *place,
     *layout = (struct beat_layout){.plan = {.address = place->at.addr,
                                             .ifindex = place->at.ifindex,
                                             .spread = table->spread,
+                                            .is_multipath = table->is_multipath,
                                             .udp_routes = place->offer.udp_routes}};
     vip_net_siblings(thread->net, &plan->address, plan->ifindex, plan->siblings,
                      STEER_SIBLINGS_MAX);

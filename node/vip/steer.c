@@ -90,7 +90,7 @@ static uint64_t digest_of(const struct steer_plan *plan)
 {
     const uint64_t head[] = {(uint64_t)plan->ifindex, plan->spread.seed, plan->spread.port_count,
                              plan->node_count,        plan->self,        plan->udp_routes.count};
-    uint64_t digest = hash_sip64(0, 0, head, sizeof(head));
+    uint64_t digest = hash_sip64(0, plan->is_multipath, head, sizeof(head));
     digest = hash_sip64(digest, plan->spread.is_by_client, plan->siblings, sizeof(plan->siblings));
     for (size_t i = 0; i < plan->spread.port_count; i++) {
         digest = mix_port(digest, plan->spread.ports[i]);

@@ -90,6 +90,7 @@ struct steer_plan {
     uint8_t node_count;
     uint8_t self; /* this node's index; only probes need its address */
     struct steer_bucket buckets[STEER_BUCKETS + 1];
+    bool is_multipath; /* clients arrive at all nodes */
 };
 
 struct steer {

@@ -530,6 +530,18 @@ static void add_stage_rules(const struct builder *builder, const struct traffic 
     nft_verdict(nft, NFT_GOTO, "last");
 }
 
+/* No search would find a connection that began at the node that the router happened to choose. */
+static void pass_rest_to_holder(const struct builder *builder, const char *chain)
+{
+    const struct hop hop = find_hop(builder, STEER_REST, STEP_OWNER);
+    if (builder->plan->is_multipath && hop.step != STEP_NONE) {
+        steer_add_link_chain(builder->nft, "to_holder");
+        verdict_rule(builder->nft, "to_holder", NFT_JUMP, hop.verdict.chain);
+        client_rule(builder->nft, chain);
+        nft_verdict(builder->nft, NFT_JUMP, "to_holder");
+    }
+}
+
 /* The chain returns for a port that is spread, and decides on all other packets. */
 static void add_rest_chain(const struct builder *builder, const struct traffic *traffic)
 {
@@ -550,6 +562,7 @@ static void add_rest_chain(const struct builder *builder, const struct traffic *
         nft_verdict(nft, NFT_RETURN, NULL);
     }
     if (!traffic->is_error) {
+        pass_rest_to_holder(builder, traffic->chain);
         nft_rule(nft, traffic->chain);
         nft_load_protocol(nft);
         nft_compare(nft, NFT_CMP_NEQ, IPPROTO_TCP, 1);
