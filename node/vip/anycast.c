@@ -38,12 +38,6 @@ static int tell(struct vip_net *net, enum guard_op op, const struct anycast_addr
     return vip_net_tell(net, &record, err);
 }
 
-static void set_holds(struct anycast *all, struct anycast_address *one, bool holds)
-{
-    all->held = all->held - one->holds + holds;
-    one->holds = holds;
-}
-
 bool anycast_needs_hush(const struct anycast *all)
 {
     for (size_t i = 0; i < all->count; i++) {
@@ -93,7 +87,7 @@ static int add_address(struct vip_net *net, struct anycast_address *one, struct 
     int rc = add_route(net, one, err);
     rc = rc != RC_OK ? rc
                      : vip_net_put_on(net, &one->request.address, net->anycast.loopback, true, err);
-    set_holds(&net->anycast, one, rc == RC_OK);
+    one->holds = rc == RC_OK;
     return rc;
 }
 
@@ -101,7 +95,7 @@ static int remove_address(struct vip_net *net, struct anycast_address *one, stru
 {
     int rc = vip_net_take_off(net, &one->request.address, net->anycast.loopback, err);
     rc = rc == RC_NOT_FOUND ? RC_OK : rc;
-    set_holds(&net->anycast, one, rc != RC_OK);
+    one->holds = rc != RC_OK;
     return rc;
 }
 
@@ -317,6 +311,28 @@ bool anycast_steer(struct vip_net *net, const struct addr *address, enum anycast
     return one->has_route;
 }
 
+void anycast_extend_fence(struct vip_net *net, const struct addr *address, uint32_t fence_ms)
+{
+    struct anycast_address *one = find(&net->anycast, address);
+    if (one != NULL) {
+        one->fence_ms = fence_ms;
+    }
+}
+
+uint32_t anycast_fence_ms(const struct vip_net *net)
+{
+    uint32_t shortest = UINT32_MAX;
+    for (size_t i = 0; i < net->anycast.count; i++) {
+        const struct anycast_address *one = &net->anycast.addresses[i];
+        if (one->keeps_route) {
+            shortest = MIN(shortest, one->fence_ms);
+        } else if (one->holds) {
+            return net->fence_ms;
+        }
+    }
+    return MAX(shortest, net->fence_ms);
+}
+
 struct anycast_view *anycast_views(const struct vip_net *net, size_t *ret_count)
 {
     const struct anycast *all = &net->anycast;
@@ -334,6 +350,11 @@ bool anycast_holds(const struct vip_net *net, const struct addr *address, int if
 {
     const struct anycast_address *one = find(&net->anycast, address);
     return one != NULL && one->holds && ifindex == net->anycast.loopback;
+}
+
+bool anycast_is_announced(const struct vip_net *net, const struct addr *address)
+{
+    return anycast_holds(net, address, net->anycast.loopback);
 }
 
 void anycast_end_linger(struct vip_net *net, const struct addr *address)
@@ -388,7 +409,7 @@ void anycast_disown(struct vip_net *net, struct anycast_legacy *legacy)
             (void)tell(net, GUARD_DROP, one, NULL); /* a guard that is gone removes nothing */
             (void)tell(net, GUARD_ROUTE_GONE, one, NULL);
             one->has_route = false;
-            set_holds(all, one, false);
+            one->holds = false;
         }
     }
     if (legacy->count == 0 && vip_net_needs_hush(net)) {
@@ -423,10 +444,10 @@ void anycast_adopt(struct vip_net *net, const struct anycast_legacy *legacy, uin
         const struct anycast_inherited *from = &legacy->addresses[all->count];
         all->addresses[all->count] = (struct anycast_address){
             .request = {.address = from->address, .hold = from->holds},
+            .holds = from->holds,
             .has_route = true,
             .linger_until_ms = now_ms + ANYCAST_LINGER_MS,
         };
-        set_holds(all, &all->addresses[all->count], from->holds);
     }
     qsort(all->addresses, all->count, sizeof(*all->addresses), compare_addresses);
     all->verify = true;

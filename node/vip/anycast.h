@@ -49,6 +49,14 @@ enum anycast_order {
 bool anycast_steer(struct vip_net *net, const struct addr *address, enum anycast_order order,
                    uint64_t now_ms);
 
+bool anycast_is_announced(const struct vip_net *net, const struct addr *address);
+
+/* Like vip_net_extend_fence, for a multipath address. */
+void anycast_extend_fence(struct vip_net *net, const struct addr *address, uint32_t fence_ms);
+
+/* The shortest fence of the addresses in use, or UINT32_MAX. */
+uint32_t anycast_fence_ms(const struct vip_net *net);
+
 /* Returns the state of the listed addresses. Release it with mem_free. */
 struct anycast_view *anycast_views(const struct vip_net *net, size_t *ret_count);
 

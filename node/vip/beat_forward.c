@@ -290,7 +290,7 @@ static enum anycast_order find_order(const struct beat_thread *thread, const str
     if (row->state > SHARE_PROBING || is_avoided) {
         return ANYCAST_WITHDRAW;
     }
-    return buckets > 0 ? ANYCAST_ANNOUNCE : ANYCAST_CONTINUE;
+    return buckets > 0 && share->local.offer.weight > 0 ? ANYCAST_ANNOUNCE : ANYCAST_CONTINUE;
 }
 
 /* Adds or removes the local route and the address. Returns whether the node has the route. */
@@ -303,7 +303,12 @@ static bool follow_multipath(struct beat_thread *thread, const struct beat_place
         beat_rules_apply(thread, place, item); /* packets must not arrive before the rules */
         order = find_order(thread, item->share);
     } else if (!holds && place->offer.weight > 0) {
-        return false; /* a former anycast address stays until there is a table */
+        /* A former anycast address stays until there is a table, and has clients in any bucket. */
+        if (!has_table && item->share != NULL && anycast_is_announced(thread->net, &item->addr)) {
+            share_release(item->share, thread->now_ms);
+            bucket_set_fill(&item->share->used);
+        }
+        return false;
     }
     return anycast_steer(thread->net, &item->addr, order, thread->now_ms);
 }
@@ -320,6 +325,7 @@ static bool follow_address(struct beat_thread *thread, const struct beat_place *
         item->quiet_until_ms = MAX(item->quiet_until_ms, thread->now_ms + linger_ms);
     }
     if (place->offer.is_multipath) {
+        anycast_extend_fence(thread->net, &item->addr, timing.fence_ms);
         return follow_multipath(thread, place, item, holds) || holds;
     }
     if (holds) {

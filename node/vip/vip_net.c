@@ -216,7 +216,7 @@ static void mind_guard(struct vip_net *net, uint64_t now_ms)
 /* The guard removes all addresses together, so the most urgent one decides. 0: the default. */
 static uint32_t shortest_fence_ms(const struct vip_net *net)
 {
-    uint32_t shortest = net->anycast.held > 0 ? net->fence_ms : UINT32_MAX;
+    uint32_t shortest = anycast_fence_ms(net);
     uint32_t longest_quiet = 0;
     for (size_t i = 0; i < net->held_count; i++) {
         uint32_t fence_ms = MAX(net->held[i].fence_ms, net->fence_ms);

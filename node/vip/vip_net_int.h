@@ -88,6 +88,7 @@ struct anycast_address {
     bool has_route;
     bool keeps_route;  /* for anycast_steer */
     uint64_t route_ms; /* when to add it again, since the guard removes it after a stall */
+    uint32_t fence_ms; /* see anycast_extend_fence */
     uint64_t linger_until_ms;
     uint64_t retry_ms;
     char problem[ANYCAST_PROBLEM_MAX];
@@ -97,7 +98,6 @@ struct anycast_address {
 struct anycast {
     struct anycast_address *addresses; /* in ascending order */
     size_t count;
-    size_t held;
     int loopback;
     bool verify; /* another program may have removed an address */
     uint64_t due_ms;
