@@ -24,11 +24,11 @@ packages_test+=(pebble knot knot-dnsutils unbound tinyproxy-bin)
 packages_test+=(pdns-server pdns-backend-sqlite3)
 packages_test+=(python3-protobuf nodejs fail2ban prometheus-alertmanager)
 packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-identity) # the last three for aioquic
-packages_gate=(ccache clang clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript)
-packages_ci=(npm ansible-core lexicon caddy)
+packages_gate=(ccache clang clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript bird2)
+packages_ci=(npm ansible-core lexicon caddy frr)
 packages_ci+=(apache2-bin busybox docker-registry dpkg-dev libapache2-mod-svn mosquitto prometheus skopeo subversion)
 packages_long=(libclang-rt-dev testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
-packages_long+=(postgresql bird2 "${packages_portable[@]}" "${packages_rpm[@]}")
+packages_long+=(postgresql "${packages_portable[@]}" "${packages_rpm[@]}")
 packages_long+=(libcjose-dev) # to build 0.2
 packages_long+=(gcc-aarch64-linux-gnu g++-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 packages_bench=(haproxy wrk apache2-utils nghttp2-client nginx libnginx-mod-stream python3 python3-cryptography
@@ -159,9 +159,9 @@ packages_install() (
     # shellcheck disable=SC2086  # a list of names
     apt-get install -q -y --no-install-recommends $names || exit 1
     for service in caddy nginx prometheus haproxy postgresql unbound varnish varnishncsa fail2ban \
-        mosquitto docker-registry prometheus-alertmanager; do
+        mosquitto docker-registry prometheus-alertmanager bird2 frr; do
         case $names in
-        *" ${service%ncsa} "*) ! command -v systemctl >/dev/null || systemctl disable "$service" || true ;;
+        *" ${service%ncsa} "*) ! command -v systemctl >/dev/null || systemctl disable "${service%2}" || true ;;
         esac
     done
 )

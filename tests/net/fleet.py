@@ -92,6 +92,7 @@ class Fleet(Lab):
     """`nodes` has the machines in service, and `machines` all that ever were."""
 
     wildcards: tuple[str, ...] = ("0.0.0.0",)
+    machine = Machine
 
     def __init__(self, binaries):
         self.machines = []
@@ -100,7 +101,7 @@ class Fleet(Lab):
         super().__init__(binaries, count=0)
 
     def provide(self):
-        node = Machine(self, next(self.numbers))
+        node = self.machine(self, next(self.numbers))
         node.key.write_text(Path(self.key).read_text())
         self._space(node.name)
         self._wire(node.name, node.number)

@@ -20,9 +20,11 @@ class Client(http.client.HTTPConnection):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
+    address = VIP
 
     def connect(self):
-        self.sock = self.context.wrap_socket(socket.create_connection((VIP, 443), 2 * SLOW), server_hostname=HOST)
+        plain = socket.create_connection((self.address, 443), 2 * SLOW)
+        self.sock = self.context.wrap_socket(plain, server_hostname=HOST)
 
     def fetch(self):
         """Returns the failure or None. Like a browser, it repeats a request if an idle connection was closed."""
@@ -40,6 +42,7 @@ def send(lab, keeps_alive, done):
     start = time.monotonic()
     failures = []
     with named_network(f"{lab.prefix}-cl"), contextlib.closing(Client(HOST)) as client:
+        client.address = lab.vip
         while not done.wait(PAUSE_S):
             sent = round(time.monotonic() - start, 3)
             if failure := client.fetch():

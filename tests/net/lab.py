@@ -152,11 +152,11 @@ class Node:
 
     # ---- its link ----
 
-    def holds(self, address=VIP):
+    def holds(self, address=None):
         """Does its Ethernet link have the address?"""
         result = subprocess.run(["ip", "-n", self.ns, "-o", "address", "show", "dev", "eth0"],
                                 capture_output=True, text=True, check=True)
-        return any(word.split("/")[0] == address for word in result.stdout.split())
+        return any(word.split("/")[0] == (address or self.lab.vip) for word in result.stdout.split())
 
     def mac(self):
         return f"02:77:00:00:00:{self.number:02x}"
@@ -224,6 +224,8 @@ vrrp_instance lab {{
 
 
 class Lab:
+    vip = VIP
+
     def __init__(self, binaries, count=3, nice=0, unprivileged=False):
         self.bin = binaries
         self.unprivileged = unprivileged
@@ -369,7 +371,7 @@ http {{
         names = {n.name for n in self.nodes}
         return all(n.ready() and n.sees_alive() == names for n in self.nodes)
 
-    def owners(self, address=VIP):
+    def owners(self, address=None):
         return [n for n in self.nodes if n.holds(address)]
 
     def moves(self):

@@ -51,6 +51,17 @@ def show(space, *words):
     return json.loads(subprocess.check_output(["ip", "-j", "-n", space, *words]))
 
 
+def gateways(space, address):
+    routes = show(space, "-6" if ":" in address else "-4", "route", "show", address)
+    return {hop["gateway"] for route in routes for hop in route.get("nexthops", [route])}
+
+
+def bird(lab, space, name, config):
+    with open(f"{lab.folder}/bird-{name}.log", "ab") as log:
+        return lab.spawn(space, ["bird", "-f", "-c", config, "-s", f"{lab.folder}/bird-{name}.sock"],
+                         stdout=log, stderr=log)
+
+
 def on_loopback(node):
     return {one["local"] for one in show(node.ns, "address", "show", "dev", "lo")[0]["addr_info"]} & {FOUR, SIX}
 
@@ -217,13 +228,8 @@ class RouterLab(_BehindRouter):
     def route_to(self, node):
         ip(self.router, f"route replace {FOUR} via {node.address}", f"route replace {SIX} via fd77::{node.number}")
 
-    def _bird(self, space, name, config):
-        with open(f"{self.folder}/bird-{name}.log", "ab") as log:
-            return self.spawn(space, ["bird", "-f", "-c", config, "-s", f"{self.folder}/bird-{name}.sock"],
-                              stdout=log, stderr=log)
-
     def start_node_bird(self, node):
-        return self._bird(node.ns, node.name, f"{TOP}/deploy/examples/bird.conf")
+        return bird(self, node.ns, node.name, f"{TOP}/deploy/examples/bird.conf")
 
     def start_router_bird(self):
         lines = ["router id 192.0.2.1;", "log stderr all;", "protocol device {}",
@@ -234,12 +240,11 @@ class RouterLab(_BehindRouter):
                       f"passive on; error wait time 1, 2; {family} {{ import all; export none; }}; }}"
                       for node in self.nodes]
         pathlib.Path(self.folder, "router.conf").write_text("\n".join(lines))
-        self._bird(self.router, "router", f"{self.folder}/router.conf")
+        bird(self, self.router, "router", f"{self.folder}/router.conf")
 
     def next_hops(self, address):
         """The names of the nodes to which the router's kernel sends the address."""
-        routes = show(self.router, "-6" if ":" in address else "-4", "route", "show", address)
-        return {f"n{hop['gateway'][-1]}" for route in routes for hop in route.get("nexthops", [route])}
+        return {f"n{gateway[-1]}" for gateway in gateways(self.router, address)}
 
     def wait_next_hops(self, *nodes, timeout=30):
         """Returns the seconds that it took."""
