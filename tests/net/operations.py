@@ -4,6 +4,7 @@
     operations.py                                      every operation once
     operations.py --seeds 20 --steps 30 --jobs 4       seeds 1 to 20, each in its own namespaces
     operations.py --shared                             with a Shared address, an Adaptive Shard and open connections
+    operations.py --multipath                          the same behind a multipath router, with BIRD and BFD
 
 The address must serve again within its detection time, unless the status warned beforehand. A warning must clear by
 itself, and the power cut is then repeated. Planned operations lose no request, and two nodes never hold the address
@@ -26,8 +27,11 @@ from pathlib import Path
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from net import https_client  # noqa: E402
 from net.fleet import Fleet  # noqa: E402
+from net.half_broken import changed  # noqa: E402
 from net.lab import HOST, VIP, ip, permitted  # noqa: E402
 from net.measure import Probe  # noqa: E402
+from net.multipath import MultipathFleet  # noqa: E402
+from net.routed import FOUR, SIX  # noqa: E402
 from net.shared import SharedFleet  # noqa: E402
 from net.tier import apply  # noqa: E402
 from support import process_logs  # noqa: E402
@@ -36,6 +40,7 @@ from support.upgrade import install  # noqa: E402
 from support.wait import SLOW, until  # noqa: E402
 
 DETECTION_S = 0.4
+BFD_S = 0.6
 HANDOVER_S = 0.1
 REQUEST_TIMEOUT_S = 0.9  # of netprobe
 NODES_MIN, NODES_MAX = 2, 6
@@ -47,6 +52,7 @@ class Operator:
     """Each operation gets a node, which is the holder at least half of the time."""
 
     operations: tuple[str, ...] = OPERATIONS
+    detection_s = DETECTION_S
 
     def __init__(self, fleet, seed, size=None):
         self.fleet = fleet
@@ -56,7 +62,7 @@ class Operator:
         secure = {"host": https_client.HOST, "to": [{"backend": "origin"}], "tls": {"termination": "Edge"}}
         apply(fleet.nodes[0], {"kind": "Route", "metadata": {"name": "secure"}, "spec": secure})
         self.shard = None
-        self.probe = Probe(fleet, BIN, VIP, HOST, every_us=10000, arp_every_us=10000)
+        self.probe = Probe(fleet, BIN, fleet.vip, HOST, every_us=10000, arp_every_us=10000)
 
     def other(self, node):
         return next(other for other in self.fleet.nodes if other is not node)
@@ -159,6 +165,9 @@ class Operator:
         since = time.monotonic()
         until(lambda: self.probe.served(max(since, time.monotonic() - 0.5)), "the address serves", 30)
 
+    def gap(self, since):
+        return self.probe.gap(since, time.monotonic())
+
     def is_warned(self):
         warnings = self.holder().warnings()
         return "no failover: " in warnings or "no node can take over" in warnings
@@ -171,8 +180,9 @@ class Operator:
         gap = None
         if not is_warned:
             self.await_service()
-            gap = self.probe.gap(start - HANDOVER_S * SLOW, time.monotonic())
-            assert gap <= (DETECTION_S + HANDOVER_S) * SLOW, f"no service for {gap:.3f} s after {holder.name} failed"
+            gap = self.gap(start - HANDOVER_S * SLOW)
+            assert gap <= (self.detection_s + HANDOVER_S) * SLOW, \
+                f"no service for {gap:.3f} s after {holder.name} failed"
         until(lambda: not holder.holds(), "the machine has lost its addresses")
         holder.start()
         self.fleet.settle()
@@ -216,6 +226,8 @@ class SharedOperator(Operator):
     """Connections stay open through all steps, and each may end only with its own node."""
 
     operations = (*OPERATIONS, "change_mode")
+    address: dict[str, object] = {"address": f"{VIP}/24"}
+    modes = ("mode: Failover", "mode: Shared")
 
     def __init__(self, fleet, seed, size=None):
         super().__init__(fleet, seed, size)
@@ -230,8 +242,8 @@ class SharedOperator(Operator):
         self.fleet.before_end(node)
 
     def change_mode(self, node):
-        for mode in ("Failover", "Shared"):
-            node.ctl("patch", "vip", "four", "-p", f"spec: {{mode: {mode}}}", "--ack=all")
+        for mode in self.modes:
+            node.ctl("patch", "vip", "four", "-p", f"spec: {{{mode}}}", "--ack=all")
             self.await_service()
             self.fleet.open_tunnels(5)
             self.check_tunnels()
@@ -240,7 +252,7 @@ class SharedOperator(Operator):
         """No node forwards a tunnel, so that it depends on one node only."""
         shards = {"all": {**self.shard, "mode": "Adaptive", "routeSelector": "tunnel!=yes"},
                   "tunnels": {"mode": "Refuse", "routeSelector": "tunnel=yes"}}
-        address = {"address": f"{VIP}/24", "shard": "all", "mode": "Shared"}
+        address = {**self.address, "shard": "all", "mode": "Shared"}
         apply(self.fleet.nodes[0], {"kind": "VirtualAddress", "metadata": {"name": "four"}, "spec": address},
               *({"kind": "Shard", "metadata": {"name": name}, "spec": spec} for name, spec in shards.items()))
 
@@ -248,19 +260,76 @@ class SharedOperator(Operator):
         self.check_tunnels()
         return super().cut_power(*args, **options)
 
-    def step(self, name):
+    def selected(self):
         selector = (self.shard or {}).get("nodeSelector")
-        self.fleet.await_sharing([node for node in self.fleet.nodes if selector != f"name!={node.name}"])
+        return [node for node in self.fleet.nodes if selector != f"name!={node.name}"]
+
+    def step(self, name):
+        self.fleet.await_sharing(self.selected())
         self.fleet.open_tunnels(20)
         super().step(name)
         self.check_tunnels()
 
 
-def run_seed(seed, steps, shared):
+class MultipathOperator(SharedOperator):
+    operations = (*SharedOperator.operations, "restart_daemon")
+    detection_s = BFD_S
+    address = {"address": f"{FOUR}/32", "multipath": True}
+    modes = ("multipath: false", "multipath: true")
+
+    def await_routes(self):
+        self.fleet.await_routes(self.selected(), [FOUR])
+        self.fleet.await_routes(self.fleet.nodes, [SIX])  # it has no Shard
+
+    def await_service(self):
+        """Most requests succeed even during an outage, so a short gap proves little."""
+        def is_flawless():
+            end = time.monotonic() - REQUEST_TIMEOUT_S - HANDOVER_S
+            return self.probe.good(since, end - 0.3) and not self.probe.failed(end - 0.3, end)
+
+        since = time.monotonic()
+        until(is_flawless, "all requests succeed", 30)
+
+    def gap(self, since):
+        if self.shard:  # forwarded requests also wait until gossip notices the death of their owner
+            return super().gap(since)
+        failed = [when for when, _, result in self.probe.requests if when >= since and result != "200"]
+        return max(failed, default=0) - min(failed, default=0)
+
+    def restart_daemon(self, node):
+        node.stop_daemon()
+        node.link(True)
+
+    def change_mode(self, node):
+        """Without multipath, the router needs another route to the address."""
+        route = f"{FOUR} via {self.holder().hops[FOUR]} metric 1"
+        with changed(self.fleet.router, f"route add {route}", f"route delete {route}"):
+            super().change_mode(node)
+
+    def add(self, node):
+        """Skein cannot see whether the new node's BGP session is up, so the operator checks."""
+        super().add(node)
+        self.await_routes()
+
+    def cut_power(self, *args, **options):
+        self.await_routes()
+        return super().cut_power(*args, **options)
+
+    def step(self, name):
+        self.await_routes()
+        super().step(name)
+
+
+SETUPS = {None: (Fleet, Operator), "--shared": (SharedFleet, SharedOperator),
+          "--multipath": (MultipathFleet, MultipathOperator)}
+
+
+def run_seed(seed, steps, setup):
+    lab, operator = SETUPS[setup]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    with contextlib.closing((SharedFleet if shared else Fleet)(BIN)) as fleet:
+    with contextlib.closing(lab(BIN)) as fleet:
         try:
-            (SharedOperator if shared else Operator)(fleet, seed).run(steps)
+            operator(fleet, seed).run(steps)
         except Exception:
             print(f"seed {seed} FAILED", process_logs.tails(),
                   *(f"{node.name}: {node.status()}" for node in fleet.nodes), sep="\n", flush=True)
@@ -273,17 +342,18 @@ def main():
     parser.add_argument("--seeds", type=int, default=1, help="how many seeds")
     parser.add_argument("--steps", type=int, default=len(OPERATIONS), help="operations for each seed")
     parser.add_argument("--jobs", type=int, default=1, help="concurrent seeds")
-    parser.add_argument("--shared", action="store_true", help="use the modes Shared and Adaptive")
+    for flag, text in (("--shared", "use the modes Shared and Adaptive"), ("--multipath", "also use multipath")):
+        parser.add_argument(flag, dest="setup", action="store_const", const=flag, help=text)
     args = parser.parse_args()
     if (reason := permitted()) is not None:
         print(f"SKIPPED tests/net: {reason}")
         return 0
     if args.seeds == 1:
-        run_seed(args.seed, args.steps, args.shared)
+        run_seed(args.seed, args.steps, args.setup)
         return 0
     seeds = range(args.seed, args.seed + args.seeds)
-    commands = [[sys.executable, "-B", __file__, f"--seed={seed}", f"--steps={args.steps}"] + ["--shared"] * args.shared
-                for seed in seeds]
+    flags = [args.setup] if args.setup else []
+    commands = [[sys.executable, "-B", __file__, f"--seed={seed}", f"--steps={args.steps}", *flags] for seed in seeds]
     with ThreadPoolExecutor(args.jobs) as pool:
         failed = [seed for seed, code in zip(seeds, pool.map(subprocess.call, commands)) if code != 0]
     print(f"{len(seeds) - len(failed)} of {len(seeds)} seeds passed; failed: {failed}")

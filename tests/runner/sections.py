@@ -144,6 +144,8 @@ def long():
         Section("operations-20-seeds", "net", "release", "tests/net/operations.py --seeds 20 --steps 30 --jobs 4"),
         Section("operations-shared", "net", "release",
                 "tests/net/operations.py --shared --seeds 8 --steps 30 --jobs 4"),
+        Section("operations-multipath", "net", "release",
+                "tests/net/operations.py --multipath --seeds 8 --steps 30 --jobs 4"),
         Section("soak", PROCESS, "release", "SKEIN_TEST_SLOW=2 soak 3600"),
         Section("soak-asan-ubsan", PROCESS, "asan", "soak 900"),
         Section("soak-tsan", PROCESS, "tsan", "soak 900"),
