@@ -70,6 +70,7 @@ enum { SHARE_LOAD_REVIEWS = 6 }; /* after which the loads reflect a change of th
 /* The holder's state of share_review. */
 struct share_reviews {
     uint64_t due_ms;
+    uint64_t former;                             /* holder */
     uint64_t removed[SHARE_LOAD_REVIEWS];        /* weight, the newest first */
     struct symptom_rate baseline[SYMPTOM_COUNT]; /* of the rows that were sound */
     uint64_t cleared_ms; /* from then on, their rates have no failures from before that */

@@ -50,7 +50,7 @@ static bool can_follow_address(enum symptom symptom)
 
 void share_review_begin(struct sharing *share, const struct share_row *former, uint64_t now_ms)
 {
-    share->reviews = (struct share_reviews){0};
+    share->reviews = (struct share_reviews){.former = former != NULL ? former->id : 0};
     if (former != NULL && can_follow_address(former->diagnosis.symptom) &&
         !share->table.is_multipath &&
         (former->id != share->self || former->diagnosis.restraint == SHARE_OF_HOLDER)) {
@@ -164,7 +164,9 @@ static void diagnose(struct review *review, size_t at)
     if (diagnosis->restraint == SHARE_OF_HOLDER && row->id != review->table->version.author) {
         *diagnosis = (struct share_diagnosis){0};
     }
-    if (diagnosis->symptom != SYMPTOM_NONE && course->until_ms == 0) { /* of the previous holder */
+    /* The previous holder's times are unknown. A node that was regaining its weight continues. */
+    bool was_falling = diagnosis->reduction == SHARE_STEPS || row->id == review->state->former;
+    if (was_falling && diagnosis->reduction > 0 && course->until_ms == 0) {
         course->until_ms = review->now_ms + HOLD_MS * pace_of(diagnosis->symptom);
     }
     const struct share_diagnosis found = find_symptom(review, at);

@@ -377,6 +377,19 @@ static void a_symptom_that_follows_the_address_moves_it_once(void **state UNUSED
     assert_true(buckets_of(1) == 69 && buckets_of(2) == 49);
 }
 
+static void a_recovery_continues_under_the_next_holder(void **state UNUSED)
+{
+    begin(1, 4);
+    overload_holder();
+    move_address(2, SHARE_FROM_PEER);
+    sim.nodes[1].share.local.health = (struct share_health){0};
+    run(8000, true);
+    assert_in_range(buckets_of(1), 1, 60);
+    move_address(3, SHARE_FROM_PEER);
+    run(6000, true);
+    assert_int_equal(buckets_of(1), 69);
+}
+
 static void fail_probe(uint64_t id)
 {
     share_probed(&sim.nodes[1].share, id, &(struct steer_verdict){.path = STEER_PATH_NO_PASSING},
@@ -485,6 +498,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connections_survive_random_changes),
         cmocka_unit_test(shares_follow_the_weights),
+        cmocka_unit_test(a_recovery_continues_under_the_next_holder),
         cmocka_unit_test(a_silent_node_stays_a_keeper_while_it_answers_and_delays_no_step),
         cmocka_unit_test(a_symptom_that_follows_the_address_moves_it_once),
         cmocka_unit_test(a_silent_node_loses_its_buckets_unless_it_upgrades),
