@@ -453,8 +453,8 @@ static void note_link(struct vip_net *net, const struct vip_link *link,
     bool was_up = before != NULL && before->link.up;
     bool moved = before != NULL && memcmp(before->link.mac, link->mac, VIP_MAC_LEN) != 0;
     bool carries = false;
-    if (link->up && !was_up) {
-        net->link_up_ms = now_ms;
+    if (link->up != was_up) {
+        net->link_change_ms = now_ms;
     }
     for (size_t i = 0; i < net->held_count; i++) {
         struct vip_held *held = &net->held[i];

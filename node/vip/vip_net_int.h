@@ -130,7 +130,7 @@ struct vip_net {
     uint64_t ran_ms;    /* when the last turn began; 0: none yet */
     struct vip_arp arps[VIP_ARPS_MAX];
     struct vip_segment segments[VIP_SEGMENTS_MAX];
-    uint64_t link_up_ms; /* when any interface last came up */
+    uint64_t link_change_ms; /* when any interface last came up or went down */
 
     struct vip_probe probes[VIP_PROBES_MAX];
     size_t probe_count;

@@ -15,7 +15,7 @@
 
 enum {
     ROUND_MS = 5000,
-    ROUND_MIN_MS = 1000, /* while interfaces keep coming up */
+    ROUND_MIN_MS = 1000, /* while interfaces keep changing */
     SILENT_ROUNDS = 6,   /* after which an interface is no longer a sibling */
 };
 
@@ -57,15 +57,20 @@ void vip_net_sibling_heard(struct vip_net *net, int ifindex, const struct neigh_
     }
 }
 
-static void expire_siblings(const struct vip_net *net, struct vip_segment *segment)
+/* Returns whether a sibling has just failed. */
+static bool expire_siblings(const struct vip_net *net, struct vip_segment *segment)
 {
+    bool has_failed = false;
     for (size_t i = segment->count; i-- > 0;) {
         struct vip_sibling *sibling = &segment->siblings[i];
         const struct netlink_link *link = machine_link(&net->machine, sibling->ifindex);
-        if (link == NULL || !link->link.up || sibling->silent_rounds++ == SILENT_ROUNDS) {
+        bool is_down = link == NULL || !link->link.up;
+        has_failed |= is_down || sibling->silent_rounds == 1;
+        if (is_down || sibling->silent_rounds++ == SILENT_ROUNDS) {
             *sibling = segment->siblings[--segment->count];
         }
     }
+    return has_failed;
 }
 
 static int port_of(const struct netlink_link *link)
@@ -105,7 +110,13 @@ static void run_round(struct vip_net *net, struct vip_segment *segment)
     if (link == NULL || !link->link.up) {
         return;
     }
-    expire_siblings(net, segment);
+    /* Neighbors may have its MAC address. The request below corrects them for the node's own IP. */
+    bool has_failed = expire_siblings(net, segment);
+    for (size_t i = 0; has_failed && i < net->held_count; i++) {
+        if (net->held[i].ifindex == segment->ifindex) {
+            vip_net_announce(net, &net->held[i].address, segment->round_ms);
+        }
+    }
     bool has_other_ports = false;
     for (size_t i = 0; i < net->machine.link_count; i++) {
         const struct netlink_link *other = &net->machine.links[i];
@@ -115,7 +126,7 @@ static void run_round(struct vip_net *net, struct vip_segment *segment)
             has_other_ports |= other->link.up && other->ethernet;
         }
     }
-    if (has_other_ports) {
+    if (has_other_ports || has_failed) {
         send_request(net, segment, link);
     }
 }
@@ -134,7 +145,7 @@ static void follow_segment(struct vip_net *net, const struct addr *address, int 
     if (segment == NULL) {
         return;
     }
-    uint64_t pause_ms = net->link_up_ms >= segment->round_ms ? ROUND_MIN_MS : ROUND_MS;
+    uint64_t pause_ms = net->link_change_ms >= segment->round_ms ? ROUND_MIN_MS : ROUND_MS;
     if (now_ms >= segment->round_ms + pause_ms) {
         segment->round_ms = now_ms;
         run_round(net, segment);

@@ -5,6 +5,7 @@ import contextlib
 import pytest
 
 from net.lab import VIP, ip
+from net.routed import metric
 from net.shared import SharedFleet
 from support.cluster import BIN
 from support.wait import until
@@ -63,6 +64,22 @@ def test_packets_may_arrive_on_another_interface(fleet, kind):
     with fleet.busy_tunnels():
         other.generations.upgrade()
         until(lambda: arp_ignore(other, "eth1") == 3, "it does not answer for the address on lo", pause=0.1)
+
+
+@pytest.mark.parametrize("failure", ["down", "nomaster"])
+def test_neighbors_forget_an_interface_that_fails(fleet, failure):
+    def announcements():
+        return metric(holder, "skein_vip_announced_frames_total")
+
+    holder, client = fleet.nodes[0], f"{fleet.prefix}-cl"
+    add_interface(holder)
+    goal = metric(holder, "skein_vip_beats_sent_total") + 70  # the announcements of the move have ended by then
+    until(lambda: metric(holder, "skein_vip_beats_sent_total") > goal, "the node is settled", 30, pause=0.3)
+    before = announcements()
+    ip(client, f"neigh replace {VIP} lladdr {mac_of(holder, 1)} dev eth0 nud reachable")
+    ip(f"{fleet.prefix}-br", f"link set n1-1 {failure}")
+    until(lambda: holder.mac() in fleet.run(client, ["ip", "neigh", "show", VIP]) and announcements() > before,
+          "the holder announces the address", 12, pause=0.2)
 
 
 def test_only_interfaces_on_the_segment_get_the_arp_settings(fleet):
