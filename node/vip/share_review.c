@@ -156,6 +156,16 @@ static bool should_fall(const struct review *review, size_t at)
            review->now_ms < case_of(review, at)->until_ms;
 }
 
+static bool is_room_needed(const struct review *review)
+{
+    bool is_needed = false;
+    for (size_t i = 0; i < review->table->count; i++) {
+        is_needed |= review->table->rows[i].diagnosis.restraint == SHARE_NO_ROOM &&
+                     case_of(review, i)->suspicion > 0;
+    }
+    return is_needed;
+}
+
 static void diagnose(struct review *review, size_t at)
 {
     struct share_row *row = &review->table->rows[at];
@@ -175,6 +185,10 @@ static void diagnose(struct review *review, size_t at)
     } else if (++course->suspicion >= CONFIRMATIONS || found.symptom == diagnosis->symptom) {
         course->suspicion = CONFIRMATIONS;
         confirm(review, at, found);
+    }
+    /* A node that may have been repaired gets its trial early if another is failing now. */
+    if (course->suspicion == 0 && should_fall(review, at) && is_room_needed(review)) {
+        course->until_ms = review->now_ms;
     }
     if (should_fall(review, at) ||
         review->now_ms < course->raised_ms + RAISE_MS * pace_of(diagnosis->symptom)) {

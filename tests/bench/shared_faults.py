@@ -22,7 +22,7 @@ from support.cluster import BIN  # noqa: E402
 from support.wait import until  # noqa: E402
 
 OF_ONE = ("closed_port", "port_for_peers_only", "full_conntrack", "output_filter", "small_mtu", "small_switch_port",
-          "black_hole_to_clients", "lossy_cable", "short_pauses", "long_pauses")
+          "black_hole_to_clients", "lossy_cable", "short_pauses", "long_pauses", "busy_neighbors")
 OF_ALL = ("lossy_clients", "syn_flood", "full_link", "no_gossip")
 CASES = [f"{fault}:{where}" for fault in OF_ONE for where in ("holder", "other")] + [f"{one}:all" for one in OF_ALL]
 SLOW_S = 0.15

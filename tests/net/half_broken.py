@@ -1,10 +1,12 @@
 """Faults that leave a node of a SharedFleet running, and clients that keep opening HTTPS connections."""
 
 import contextlib
+import os
 import random
 import signal
 import socket
 import struct
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -145,6 +147,26 @@ def short_pauses(node, period=0.2):
 
 def long_pauses(node):
     return short_pauses(node, 1)
+
+
+@contextlib.contextmanager
+def busy_neighbors(node):
+    """The node has the lowest priority on a CPU that three programs keep busy."""
+    def schedule(cpus, niceness):
+        for thread in map(int, os.listdir(f"/proc/{pid}/task")):
+            os.sched_setaffinity(thread, cpus)
+            os.setpriority(os.PRIO_PROCESS, thread, niceness)
+        with contextlib.suppress(FileNotFoundError), open(f"/proc/{pid}/autogroup", "w", encoding="ascii") as file:
+            file.write(str(niceness))
+
+    pid, allowed = node.generations[-1].pid, os.sched_getaffinity(0)
+    command = ["taskset", "-c", str(max(allowed)), "timeout", "120", "sh", "-c", "while :; do :; done"]
+    with contextlib.ExitStack() as stack:
+        for _ in range(3):
+            stack.callback(stack.enter_context(subprocess.Popen(command, start_new_session=True)).terminate)
+        schedule({max(allowed)}, 19)
+        stack.callback(schedule, allowed, 0)
+        yield
 
 
 def lossy_clients(node):

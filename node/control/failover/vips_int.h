@@ -283,6 +283,9 @@ bool vips_has_buckets(const struct vips *vips);
 bool vips_keeps_other_buckets(const struct vips *vips, const struct beat_share_view *view);
 /* A member's part of the new connections, from 0 to 1. */
 double vips_share_of(const struct vips *vips, const struct vip_entry *entry, uint64_t member);
+/* Writes a member's symptom and returns true, if it has one. */
+bool vips_diagnosis_problem(const struct vips *vips, const struct vip_entry *entry, uint64_t member,
+                            char out[VIPS_PROBLEM_MAX]);
 /* Writes why this node cannot share the address, if there is a reason. */
 void vips_share_problem(const struct vips *vips, const struct vip_entry *entry,
                         char out[VIPS_PROBLEM_MAX]);

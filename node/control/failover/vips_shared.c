@@ -411,6 +411,21 @@ static char *own_obstacle(const struct vips *vips, const struct vip_entry *entry
     return row != NULL ? describe_state(&view->table, row) : NULL;
 }
 
+bool vips_diagnosis_problem(const struct vips *vips, const struct vip_entry *entry, uint64_t member,
+                            char out[VIPS_PROBLEM_MAX])
+{
+    const struct share_row *row = row_of(vips, entry->key, member);
+    char name[VIPS_NAME_MAX];
+    char *text = entry->is_shared && row != NULL ? vips_diagnosis_text(row) : NULL;
+    if (text == NULL) {
+        return false;
+    }
+    (void)snprintf(out, VIPS_PROBLEM_MAX, "%.40s %.160s", vips_member_name(vips, member, name),
+                   text);
+    mem_free(text);
+    return true;
+}
+
 void vips_share_problem(const struct vips *vips, const struct vip_entry *entry,
                         char out[VIPS_PROBLEM_MAX])
 {
@@ -420,18 +435,15 @@ void vips_share_problem(const struct vips *vips, const struct vip_entry *entry,
     const char *name = vips->control->settings->node_name;
     const struct share_row *row = row_of(vips, entry->key, vips->self);
     char *obstacle = own_obstacle(vips, entry);
-    char *diagnosis = row != NULL ? vips_diagnosis_text(row) : NULL;
     if (obstacle != NULL) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%.40s cannot share the address: %.160s", name,
                        obstacle);
-    } else if (diagnosis != NULL) {
-        (void)snprintf(out, VIPS_PROBLEM_MAX, "%.40s %.160s", name, diagnosis);
-    } else if (row != NULL && entry->view.holds) {
+    } else if (!vips_diagnosis_problem(vips, entry, vips->self, out) && row != NULL &&
+               entry->view.holds) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s",
                        vips_common_loss_text(vips_share_view(vips, entry->key)));
     }
     mem_free(obstacle);
-    mem_free(diagnosis);
 }
 
 void vips_share_warnings(const struct vips *vips, const struct vip_entry *entry,
@@ -451,16 +463,23 @@ void vips_share_warnings(const struct vips *vips, const struct vip_entry *entry,
             const struct port_span span = {port->port.number,
                                            (uint16_t)(port->port.number + port->port.more)};
             char text[PORT_SPAN_TEXT_MAX];
-            status_append(&status->warnings, &status->n_warnings,
-                          mem_printf("the holder serves %s port %s alone, because it is %s on %s%s",
-                                     port->port.protocol == IPPROTO_UDP ? "UDP" : "TCP",
-                                     port_span_format(span, text),
-                                     port->state == SHARE_OTHER_PORTS ? "not open" : "blocked",
-                                     vips_member_name(vips, port->node, name),
-                                     port->node == view->table.version.author
-                                         ? " for outgoing packets"
-                                         : ""));
+            status_append(
+                &status->warnings, &status->n_warnings,
+                mem_printf("the holder serves %s port %s alone, because it is %s on %s%s%s",
+                           port->port.protocol == IPPROTO_UDP ? "UDP" : "TCP",
+                           port_span_format(span, text),
+                           port->state == SHARE_OTHER_PORTS ? "not open" : "blocked",
+                           vips_member_name(vips, port->node, name),
+                           port->node == view->table.version.author ? " for outgoing packets" : "",
+                           entry->is_by_client
+                               ? "; despite spreadBy, a client's other ports can be on another node"
+                               : ""));
         }
+    }
+    if (view != NULL && view->is_stale) {
+        status_append(&status->warnings, &status->n_warnings,
+                      mem_strdup("this node does not hear the holder, so the shares are outdated, "
+                                 "and the holder may still serve the address"));
     }
     const struct share_row *row = row_of(vips, entry->key, deaf.member);
     if (deaf.count > 0 && (row == NULL || row->state == SHARE_SILENT)) {

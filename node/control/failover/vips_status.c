@@ -149,6 +149,14 @@ static enum row_relevance relevance_of(const struct gossip_member *member,
     return told->problem[0] == '\0' ? ROW_ABLE : ROW_OBSTRUCTED;
 }
 
+/* A member that lacks CPU time may be unable to publish its own symptom. */
+static bool find_untold_symptom(const struct vips *vips, const struct vip_entry *entry,
+                                const struct gossip_member *member, struct vips_told *told)
+{
+    return member != NULL && !member->is_self && member->ready && told->problem[0] == '\0' &&
+           vips_diagnosis_problem(vips, entry, member->id, told->problem);
+}
+
 static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct vip_entry *entry,
                                            const struct gossip_member *member,
                                            const struct seen *seen, struct relevant_row *best)
@@ -169,6 +177,7 @@ static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct
     } else if (!vips_told_read(vips, entry->key, member->id, &told)) {
         return NULL;
     }
+    (void)find_untold_symptom(vips, entry, member, &told);
     Skein__VirtualAddressNode *row = mem_new(sizeof(*row));
     skein__virtual_address_node__init(row);
     bool stands = seen->standbys[0] == member->id || seen->standbys[1] == member->id;
@@ -438,6 +447,15 @@ static void find_as_holder(const struct vips *vips, const struct vip_entry *entr
             findings_add(findings, &finding,
                          "the holder serves port %u alone, because it is blocked on %s",
                          port->port.number, vips_member_name(vips, port->node, name));
+        }
+    }
+    for (size_t i = 0; view != NULL && i < view->table.count; i++) {
+        const struct share_row *row = &view->table.rows[i];
+        struct vips_told told;
+        if (row->diagnosis.symptom != SYMPTOM_NONE &&
+            vips_told_read(vips, entry->key, row->id, &told) &&
+            find_untold_symptom(vips, entry, member_with_id(vips->control->core, row->id), &told)) {
+            findings_add(findings, &finding, "%s", told.problem);
         }
     }
     if (seen.deaf.count > 0) {

@@ -48,9 +48,7 @@ static char *describe_symptom(const struct share_row *row)
         return mem_printf("its interface has an MTU of %u, which is less than on other nodes",
                           row->mtu);
     case SYMPTOM_LOSS:
-        return mem_printf(
-            "its link loses packets (%u%% of probes); check its cable, switch port and load",
-            percent);
+        return mem_strdup("its link loses packets; check its cable, switch port and load");
     case SYMPTOM_LARGE_LOSS:
         return mem_strdup("its link loses large packets; check the MTU of its switch port");
     case SYMPTOM_BLOCKED:
@@ -61,11 +59,12 @@ static char *describe_symptom(const struct share_row *row)
             "its workers mostly wait for a CPU; check its CPU limit and other programs");
     case SYMPTOM_HANDSHAKES:
         return mem_printf(
-            "%u%% of its TCP handshakes fail; check its firewall, conntrack table and routes",
+            "%u%% of its TCP handshakes failed; check its firewall, conntrack table and routes",
             percent);
     case SYMPTOM_RETRANSMITS:
         return mem_printf(
-            "%u%% of its connections retransmit; check the MTU and loss toward clients", percent);
+            "%u%% of its connections retransmitted; check the MTU and loss toward clients",
+            percent);
     case SYMPTOM_NONE:
     case SYMPTOM_COUNT:
         break;

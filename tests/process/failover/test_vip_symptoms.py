@@ -46,6 +46,7 @@ def full(*values):
     (faults.black_hole_to_clients, 1, "four", "connections retransmit"),
     full(faults.port_for_peers_only, 1, "four", "TCP handshakes fail"),
     full(faults.black_hole_to_clients, 0, "six", "connections retransmit"),
+    pytest.param(faults.busy_neighbors, 1, "four", "wait for a CPU", marks=[pytest.mark.scale, pytest.mark.alone]),
 ])
 def test_clients_reveal_what_probes_miss(fleet, fault, index, name, says):
     address = {"four": VIP, "six": VIP6}[name]
@@ -53,7 +54,7 @@ def test_clients_reveal_what_probes_miss(fleet, fault, index, name, says):
     node = others.pop(index)
     fleet.open_tunnels(20, address)
     with fault(node), faults.clients(fleet, 10, address):
-        problems.await_problem(others[0], "VirtualAddressFault", name, says, nodes=[node.name])
+        assert problems.await_problem(others[0], "VirtualAddressFault", name, says)["message"].startswith(node.name)
         fleet.await_sharing(others, name)
         until(lambda: not node.holds(address), "a sound node holds the address", 30, pause=0.2)
     assert node.ready() and not fleet.broken_tunnels()
@@ -78,13 +79,26 @@ def test_a_faulty_node_is_avoided_until_it_heals(fleet, fault, index, size, says
     node = others.pop(index)
     fleet.open_tunnels(20)
     with fault(node):
-        problems.await_problem(others[0], "VirtualAddressFault", "four", says, nodes=[node.name])
+        assert problems.await_problem(others[0], "VirtualAddressFault", "four", says)["message"].startswith(node.name)
         fleet.await_sharing(others)
         until(lambda: not node.holds() and others[0].status().get("standbys"), "a sound node has it", 30, pause=0.2)
         assert all(faults.fetch(fleet, timeout=5 * SLOW) for _ in range(20))
     fleet.await_sharing(fleet.nodes)
     problems.await_no_problem(node, "VirtualAddressFault")
     assert not fleet.broken_tunnels()
+
+
+def test_clients_move_only_while_the_other_nodes_have_room(fleet):
+    holder, second = begin(fleet, 2)
+    holder.config.write_text(holder.config.read_text().replace("listen: {", "listen: {maxConnections: 20, "))
+    holder.generations.upgrade()
+    fleet.await_sharing(fleet.nodes)
+    fleet.open_tunnels(18, holder.address)
+    with faults.small_mtu(second):
+        problems.await_problem(holder, "VirtualAddressFault", "four", "other nodes lack room")
+        until(lambda: shares(holder).get(second.name, 0) > 50, "the node keeps its share")
+        fleet.close_tunnels(fleet.tunnels)
+        fleet.await_sharing([holder])
 
 
 def test_the_holder_gives_way_if_only_its_firewall_blocks_http3(fleet):
@@ -98,8 +112,10 @@ def test_the_holder_gives_way_if_only_its_firewall_blocks_http3(fleet):
 
 def test_the_status_names_the_holder_if_it_filters_one_outgoing_port(fleet):
     holder, second = begin(fleet, 2)
+    fleet.set_mode("Shared", spreadBy="ClientAddress", detectionTime="3s")
     holder.filter(["oif eth0 tcp dport 9000 drop"])
     until(lambda: f"blocked on {holder.name} for outgoing" in second.warnings(), "it is named", 30, pause=0.3)
+    assert "despite spreadBy" in second.warnings()
 
 
 def test_a_pair_reports_loss_that_it_cannot_attribute(fleet):
@@ -133,7 +149,7 @@ def test_connections_and_flows_outlast_a_failure_of_gossip(fleet):
             clients = [stack.enter_context(udp.Client(VIP, 53)) for _ in range(count)]
         return {client: node_of(client) for client in clients}
 
-    holder, *_ = begin(fleet, detection="1s")
+    holder, second, _ = begin(fleet, detection="2s")
     with contextlib.ExitStack() as stack:
         with named_network(f"{fleet.prefix}-or"):
             echo = stack.enter_context(contextlib.closing(udp.Server(host="10.77.0.254")))
@@ -148,6 +164,7 @@ def test_connections_and_flows_outlast_a_failure_of_gossip(fleet):
             assert set(fleet.open_tunnels(10)) <= set(fleet.tunnels_of(holder))
             until(lambda: set(open_flows(8).values()) == {holder.address}, "new flows leave too", pause=0.5)
             until(lambda: fleet.broken_tunnels() or time.monotonic() > end, "the fault has lasted", 30, pause=1)
+            assert "shares are outdated" in second.warnings()
             assert {client: node_of(client) for client in flows} == flows
         fleet.await_sharing(fleet.nodes)
         assert not fleet.broken_tunnels() and {client: node_of(client) for client in flows} == flows

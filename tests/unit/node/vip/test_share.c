@@ -390,6 +390,19 @@ static void a_recovery_continues_under_the_next_holder(void **state UNUSED)
     assert_int_equal(buckets_of(1), 69);
 }
 
+static void a_present_fault_comes_before_an_earlier_one(void **state UNUSED)
+{
+    begin(1, 3);
+    for (uint64_t faulty = 2; faulty <= 3; faulty++) {
+        for (uint64_t id = 1; id <= 3; id++) {
+            sim.nodes[id].share.local.health.evidence.measures[SYMPTOM_HANDSHAKES] =
+                symptom_certain(id == faulty ? 100 : 0);
+        }
+        run(15000, true);
+        assert_int_equal(buckets_of(faulty), 0);
+    }
+}
+
 static void fail_probe(uint64_t id)
 {
     share_probed(&sim.nodes[1].share, id, &(struct steer_verdict){.path = STEER_PATH_NO_PASSING},
@@ -498,6 +511,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connections_survive_random_changes),
         cmocka_unit_test(shares_follow_the_weights),
+        cmocka_unit_test(a_present_fault_comes_before_an_earlier_one),
         cmocka_unit_test(a_recovery_continues_under_the_next_holder),
         cmocka_unit_test(a_silent_node_stays_a_keeper_while_it_answers_and_delays_no_step),
         cmocka_unit_test(a_symptom_that_follows_the_address_moves_it_once),
