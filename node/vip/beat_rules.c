@@ -117,10 +117,10 @@ static void adapt_to_stale_table(const struct beat_forwarding *item, struct beat
     }
     for (size_t i = 0; i <= STEER_REST; i++) {
         uint8_t *owner = &plan->buckets[i].owner;
-        if (plan->nodes[*owner].role == STEER_ABSENT) {
+        if (!table->is_multipath) {
+            *owner = holder; /* the listed owner may be silent too */
+        } else if (plan->nodes[*owner].role == STEER_ABSENT) {
             *owner = plan->self;
-        } else if (*owner == plan->self && !table->is_multipath) {
-            *owner = holder;
         }
     }
 }

@@ -73,6 +73,7 @@ struct share_reviews {
     uint64_t former;                             /* holder */
     uint64_t removed[SHARE_LOAD_REVIEWS];        /* weight, the newest first */
     struct symptom_rate baseline[SYMPTOM_COUNT]; /* of the rows that were sound */
+    bool has_baseline;
     uint64_t cleared_ms; /* from then on, their rates have no failures from before that */
     unsigned harmful;    /* consecutive reviews in which they were worse than that */
     unsigned retreats;

@@ -224,13 +224,23 @@ static bool is_sound(const struct review *review, size_t at)
            case_of(review, at)->suspicion == 0;
 }
 
+static bool is_weight_returning(const struct review *review)
+{
+    bool found = false;
+    for (size_t i = 0; i < review->table->count; i++) {
+        found |= review->table->rows[i].diagnosis.reduction > 0 && !should_fall(review, i);
+    }
+    return found;
+}
+
 /* The rate of the nodes that were sound, without those that are losing their own clients. */
 static struct symptom_measure measure_the_rest(const struct review *review, size_t symptom)
 {
     struct symptom_rate recent[SHARE_ROWS_MAX], longer[SHARE_ROWS_MAX];
     size_t count = 0;
     for (size_t i = 0; i < review->table->count; i++) {
-        bool is_stuck = review->table->rows[i].diagnosis.restraint != SHARE_UNRESTRAINED;
+        bool is_stuck = review->table->rows[i].diagnosis.restraint != SHARE_UNRESTRAINED &&
+                        !is_weight_returning(review);
         if (case_of(review, i)->was_sound && (is_sound(review, i) || is_stuck)) {
             recent[count] = review->evidence[i].measures[symptom].recent;
             longer[count++] = review->evidence[i].measures[symptom].longer;
@@ -243,14 +253,15 @@ static struct symptom_measure measure_the_rest(const struct review *review, size
 static void watch_for_harm(struct review *review)
 {
     struct share_reviews *state = review->state;
-    bool is_untouched = state->removed[0] == 0 || state->baseline[SYMPTOM_STARVED].trials == 0;
+    bool is_untouched = state->removed[0] == 0 || !state->has_baseline;
+    state->has_baseline = true;
     bool is_harmful = false, has_bad_link = false;
     for (size_t i = 0; is_untouched && i < review->table->count; i++) {
         case_of(review, i)->was_sound = is_sound(review, i);
         enum symptom symptom = review->table->rows[i].diagnosis.symptom;
         has_bad_link |= symptom >= SYMPTOM_SMALL_MTU && symptom <= SYMPTOM_LARGE_LOSS;
     }
-    for (size_t symptom = SYMPTOM_STARVED; symptom < SYMPTOM_COUNT; symptom++) {
+    for (size_t symptom = SYMPTOM_HANDSHAKES; symptom < SYMPTOM_COUNT; symptom++) {
         const struct symptom_measure rest = measure_the_rest(review, symptom);
         struct symptom_rate *baseline = &state->baseline[symptom];
         if (is_untouched || baseline->trials == 0) {
@@ -288,9 +299,6 @@ static uint64_t find_budget(const struct review *review)
     for (size_t i = 0; i < SHARE_LOAD_REVIEWS; i++) {
         earlier = MIN(earlier, review->state->removed[i]);
     }
-    if (review->now_ms < review->state->retreat_until_ms) {
-        return 0;
-    }
     if (load >= LOAD_MAX) {
         return MIN(removed * 3 / 4, total / 2);
     }
@@ -301,7 +309,8 @@ static uint64_t find_budget(const struct review *review)
 static void move_weights(struct review *review)
 {
     struct share_table *table = review->table;
-    uint64_t budget = find_budget(review);
+    bool is_retreating = review->now_ms < review->state->retreat_until_ms;
+    uint64_t budget = is_retreating ? 0 : find_budget(review);
     for (size_t i = 0; removed_weight(table) > budget; i = (i + 1) % table->count) {
         struct share_row *row = &table->rows[i];
         if (step_of(row) > 0 && row->diagnosis.reduction > 0) {
@@ -310,7 +319,7 @@ static void move_weights(struct review *review)
     }
     for (size_t i = 0; i < table->count; i++) {
         struct share_diagnosis *diagnosis = &table->rows[i].diagnosis;
-        if (diagnosis->restraint == SHARE_NO_ROOM) {
+        if (diagnosis->restraint <= SHARE_NO_ROOM) {
             diagnosis->restraint = SHARE_UNRESTRAINED;
         }
         for (int k = 0;
@@ -319,7 +328,7 @@ static void move_weights(struct review *review)
             if (removed_weight(table) + step_of(&table->rows[i]) <= budget) {
                 diagnosis->reduction++;
             } else {
-                diagnosis->restraint = SHARE_NO_ROOM;
+                diagnosis->restraint = is_retreating ? SHARE_HARMFUL : SHARE_NO_ROOM;
             }
         }
     }

@@ -56,6 +56,7 @@ enum share_state {
 /* Why a node keeps more weight than its symptom calls for. The numbers are part of the encoding. */
 enum share_restraint {
     SHARE_UNRESTRAINED = 0,
+    SHARE_HARMFUL,   /* the other nodes began to fail when they got its clients */
     SHARE_NO_ROOM,   /* the other nodes could not take its clients */
     SHARE_COMMON,    /* most nodes have the symptom */
     SHARE_OF_HOLDER, /* it came with the address from the previous holder */

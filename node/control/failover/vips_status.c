@@ -81,6 +81,11 @@ const char *vips_problem_text(const struct vips *vips, const struct vip_entry *e
                        entry->state.gateway == GATEWAY_SILENT
                            ? "does not respond"
                            : "has stopped responding to pings, or the default route is gone");
+    } else if (entry->view.problem == CLAIM_NO_MAJORITY && entry->state.holders != 0) {
+        (void)snprintf(out, VIPS_PROBLEM_MAX,
+                       "%.40s gets no heartbeats from the holder, and no majority of the members "
+                       "replies to it; check its firewall for cluster.beatBind (UDP)",
+                       vips->control->settings->node_name);
     } else if (text != NULL) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s%s%s", text, more[0] != '\0' ? ": " : "", more);
     } else if (!rule_support_problem(vips, entry, out) && !siblings_problem(vips, entry, out)) {

@@ -76,6 +76,7 @@ char *vips_diagnosis_text(const struct share_row *row)
 {
     static const char *const reactions[SHARE_RESTRAINT_COUNT] = {
         [SHARE_UNRESTRAINED] = "has a reduced share",
+        [SHARE_HARMFUL] = "keeps its share, since others failed without it",
         [SHARE_NO_ROOM] = "keeps clients for which other nodes lack room",
         [SHARE_COMMON] = "should not hold the address",
         [SHARE_OF_HOLDER] = "seems overloaded, as the previous holder was",

@@ -138,6 +138,13 @@ def test_a_fault_of_the_clients_moves_nothing(fleet, fault):
     assert all(one == before for one in seen) and "problem" not in holder.status()
 
 
+def test_the_status_names_a_standby_that_gets_no_heartbeats(fleet):
+    holder, *others = begin(fleet)
+    first = until(lambda: holder.status().get("standbys"), "there is a standby")[0]
+    next(node for node in others if node.name == first).filter(["udp dport 7947 drop"])
+    until(lambda: f"{first} gets no heartbeats" in holder.status().get("problem", ""), "it is named", 30, pause=0.3)
+
+
 def test_connections_and_flows_outlast_a_failure_of_gossip(fleet):
     def node_of(client):
         data = b"x%d" % time.monotonic_ns()

@@ -403,6 +403,21 @@ static void a_present_fault_comes_before_an_earlier_one(void **state UNUSED)
     }
 }
 
+static void only_failing_clients_restore_the_fixed_shares(void **state UNUSED)
+{
+    begin(1, 3);
+    for (unsigned phase = 0; phase < 3; phase++) {
+        for (uint64_t id = 1; id <= 3; id++) {
+            struct symptom_measure *measures = sim.nodes[id].share.local.health.evidence.measures;
+            measures[SYMPTOM_HANDSHAKES] = symptom_certain(id == 3 ? 100 : 20U * (phase == 2));
+            measures[SYMPTOM_STARVED] = symptom_certain(20U * (phase == 1));
+        }
+        run(6000, true);
+        assert_int_equal(buckets_of(3), phase == 2 ? 91 : 0);
+    }
+    assert_int_equal(share_table_find(table_of(2), 3)->diagnosis.restraint, SHARE_HARMFUL);
+}
+
 static void fail_probe(uint64_t id)
 {
     share_probed(&sim.nodes[1].share, id, &(struct steer_verdict){.path = STEER_PATH_NO_PASSING},
@@ -511,6 +526,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connections_survive_random_changes),
         cmocka_unit_test(shares_follow_the_weights),
+        cmocka_unit_test(only_failing_clients_restore_the_fixed_shares),
         cmocka_unit_test(a_present_fault_comes_before_an_earlier_one),
         cmocka_unit_test(a_recovery_continues_under_the_next_holder),
         cmocka_unit_test(a_silent_node_stays_a_keeper_while_it_answers_and_delays_no_step),
