@@ -172,6 +172,11 @@ def no_gateway(fleet, _, second):
 
 
 def second_gateway(fleet, first, second):
+    gateway = f"{fleet.prefix}-or"
+    counters = "".join(f"arp operation reply arp daddr ip {node.address} counter; " for node in second)
+    fleet.run(gateway, ["nft", f"table arp t {{ chain c {{ type filter hook output priority 0; {counters} }}; }}"])
+    until(lambda: not re.search(r"packets [012] ", fleet.run(gateway, ["nft", "list table arp t"])),
+          "the nodes know the first gateway", 30, pause=0.2)
     no_gateway(fleet, first, second)
     fleet.run(f"{fleet.prefix}-br", ["sysctl", "-q", "net.ipv4.conf.all.arp_ignore=1"])
     ip(f"{fleet.prefix}-br", "address add 10.77.0.254/24 dev br1")

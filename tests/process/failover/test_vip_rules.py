@@ -209,7 +209,8 @@ def test_the_limits_of_sharing(fleet):
     apply(node, *(cluster_wide("VirtualAddress", f"a{number}", address=f"10.77.0.{110 + number}", mode="Shared")
                   for number in range(31)))
     put(node, "last", {"address": "10.77.0.109", "mode": "Shared"})
-    until(lambda: node.holds("10.77.0.109") and "only the 32 oldest" in status("last"), "the status says so", pause=0.2)
+    until(lambda: fleet.owners("10.77.0.109") and "only the 32 oldest" in status("last"), "the status says so",
+          pause=0.2)
     assert "oldest" not in status("four") + status("a30")
 
 
