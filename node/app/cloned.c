@@ -7,12 +7,9 @@
 #include "node/base/atomic_file.h"
 #include "node/base/file_read.h"
 #include "node/base/log.h"
-#include "node/base/log_output.h"
 #include "node/base/mem.h"
 
-#include <errno.h>
 #include <string.h>
-#include <sys/auxv.h>
 #include <unistd.h>
 
 static char *original_path(const struct node *node)
@@ -91,12 +88,4 @@ bool cloned_turn(struct node *node)
     /* Without gossip, only a stop releases virtual addresses. */
     return node->control.phase != NODE_DRAINING &&
            (obstacle == NULL || vips_held(node->control.vips) > 0);
-}
-
-void cloned_restart(const struct node *node)
-{
-    const char *path = (const char *)getauxval(AT_EXECFN); /* NOLINT(performance-no-int-to-ptr) */
-    log_output_flush();
-    (void)execv(path, node->control.settings->argv);
-    log_error("cannot restart", "program=%s reason=\"%s\"", path, strerror(errno));
 }

@@ -4,12 +4,14 @@
 #include "node/app/dev.h"
 #include "node/app/heap.h"
 #include "node/app/node.h"
+#include "node/app/privileges.h"
 #include "node/base/kernel_file.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
 #include "node/control/config/isolation.h"
 #include "node/control/config/settings.h"
+#include "node/keeper/link/keeper_link.h"
 #include "node/vip/command.h"
 #include "node/vip/guard.h"
 
@@ -49,6 +51,7 @@ static int run(const struct settings *settings)
         return check(settings, &resolved);
     }
     log_setup(resolved.log_level, resolved.log_json, settings->node_name);
+    privileges_separate(settings, &resolved);
     log_output_start();
     for (enum kernel_file file = 0; file < KERNEL_FILE_COUNT; file++) {
         if (kernel_file_report(file) != KERNEL_REPORT_NONE) {
@@ -59,11 +62,13 @@ static int run(const struct settings *settings)
         dev_announce(settings);
     }
     if (takeover_connect(settings->upgrade_socket, &err) == RC_OK) {
-        code = node_run(settings, &resolved, NULL);
+        while ((code = node_run(settings, &resolved, NULL)) == NODE_RUN_AGAIN) {
+        }
     } else {
         log_error("cannot start", "reason=\"%s\"", err.text);
         code = NODE_EXIT_SOFTWARE;
     }
+    keeper_close();
     log_output_flush();
     return code;
 }
@@ -73,14 +78,14 @@ int main(int argc, char **argv)
     struct settings settings;
     struct err_info err = {0};
     if (argc > 1 && strcmp(argv[1], VIP_GUARD_FLAG) == 0) {
-        return vip_guard_main(argc, argv); /* a small process beside the node, started by it */
+        return vip_guard_main(argc, argv); /* a small process that the keeper starts */
     }
     if (argc > 1 && strcmp(argv[1], PROGRAM_FLAG) == 0) {
         return program_main(argc, argv);
     }
     (void)signal(SIGUSR1, SIG_IGN); /* sent after log rotation, which needs no signal here */
     heap_setup();
-    handoff_init(argv);
+    handoff_init();
     int rc = settings_load(argc, argv, &settings, &err);
     if (rc != RC_OK) {
         (void)fprintf(stderr, "skeind: %s\n", err.text);

@@ -29,6 +29,7 @@
 #include "node/control/routing/routing_share.h"
 #include "node/control/status/status.h"
 #include "node/control/status/status_inputs.h"
+#include "node/keeper/link/keeper_link.h"
 #include "node/net/loop.h"
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/cache/proxy_cache.h"
@@ -391,6 +392,7 @@ static void on_second(uv_timer_t *timer)
     if (node->is_tick_due) {
         return;
     }
+    keeper_tick(vips_has_heartbeats(node->control.vips));
     report_log_drops(node);
     takeover_tick(node);
     if (node->control.admin != NULL && node->control.resolved->admin_tls &&
@@ -715,7 +717,7 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
                     .routing = routing_new(),
                     .facts = facts_new(),
                     .change_count = time_wall_ms()},
-        .upgrade = {.socket_fd = -1, .blocked = {.fd = -1}},
+        .upgrade = {.launcher_fd = -1, .socket_fd = -1, .blocked = {.fd = -1}},
         .takeover = {.channel = handoff_from_parent(), .lock_fd = -1},
     };
     void *signal_stack = crash_stack_begin();
@@ -754,11 +756,11 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
     notify_close(&node.notify);
     inherited_free(node.inherited);
     crash_stack_end(signal_stack);
+    if (node.cloned.restarts && !is_supervised) {
+        return NODE_RUN_AGAIN;
+    }
     if (node.cloned.restarts) {
         node.exit_code = NODE_EXIT_BUSY; /* systemd restarts the node, with its stored sockets */
-        if (!is_supervised) {
-            cloned_restart(&node);
-        }
     }
     log_info("stopped", "exit=%d", node.exit_code);
     return node.exit_code;

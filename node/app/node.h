@@ -71,9 +71,6 @@ bool cloned_turn(struct node *node);
 /* At a start: a former clone without cluster.join contacts the node that kept the identity. */
 void cloned_rejoin(struct node *node);
 
-/* Replaces the stopped process with a new one. Returns only on failure. */
-void cloned_restart(const struct node *node);
-
 /*
  * The addresses at which a node looks for its cluster, and those of them that do not answer.
  *
@@ -265,6 +262,9 @@ struct node {
 _Static_assert(offsetof(struct node, control) == 0, "callbacks get either as their context");
 
 /* ---- node.c: life ---- */
+
+/* Instead of an exit code: a former clone starts anew, in this process since it cannot execute. */
+enum { NODE_RUN_AGAIN = -1 };
 
 /* Run a node until it is told to stop. Returns its exit code. `started` may be NULL; it runs on the
  * control thread before the loop does, and gives fuzz targets access to the node. */

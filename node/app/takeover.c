@@ -155,6 +155,7 @@ void takeover_commit(struct node *node)
         proxy_pause_datagrams(node->control.proxy, false);
     }
     handoff_close(&node->takeover.channel);
+    handoff_set_parent(node->takeover.channel); /* for NODE_RUN_AGAIN */
     (void)store_writer_pause(node->control.writer, false);
     store_record_pid(node->store);
     notify_open(&node->notify);

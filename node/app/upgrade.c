@@ -4,6 +4,7 @@
 #include "node/app/upgrade.h"
 
 #include "node/app/node.h"
+#include "node/base/fd_message.h"
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
 #include "node/control/failover/endpoint_sample.h"
@@ -12,6 +13,7 @@
 #include "node/control/purge/purge_ops.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
+#include "node/keeper/link/keeper_link.h"
 #include "node/net/handoff_socket.h"
 
 #include <fcntl.h>
@@ -233,11 +235,9 @@ static void fail(struct node *node, const char *reason)
     log_error("upgrade failed; this process keeps serving", "reason=\"%s\"", reason);
     (void)err_set(&upgrade->failure, RC_IO, "%s", reason);
     upgrade->failed_ms = time_mono_ms();
-    const pid_t pids[] = {upgrade->launcher, upgrade->successor};
-    for (size_t i = 0; i < ARRAY_LEN(pids); i++) {
-        if (pids[i] > 0) {
-            (void)kill(pids[i], SIGKILL);
-        }
+    fds_close(&upgrade->launcher_fd, 1); /* the keeper then kills that process */
+    if (upgrade->successor > 0) {
+        (void)kill(upgrade->successor, SIGKILL);
     }
     upgrade->successor = 0;
     upgrade->passes_anycast = upgrade->passes_forwarding = upgrade->passes_udp_flows = false;
@@ -291,7 +291,7 @@ static void resume(struct node *node)
         if (log_limit_pass(&limit, 1, &suppressed)) {
             log_warn("cannot listen again yet; retrying", "reason=\"%s\"", err.text);
         }
-    } else if (upgrade->launcher == 0) {
+    } else {
         inherited_filter(node->inherited, keep_none, NULL);
         upgrade->failures++;
         enter(upgrade, UPGRADE_NONE);
@@ -301,17 +301,46 @@ static void resume(struct node *node)
 
 /* ---- stages ---- */
 
+static int launch(struct upgrade *upgrade, struct err_info *err)
+{
+    const struct keeper_request request = {.type = KEEPER_SUCCESSOR};
+    int fd = -1;
+    if (handoff_open(&upgrade->channel, &fd, err) != RC_OK) {
+        return RC_IO;
+    }
+    upgrade->launcher_fd = keeper_send_mt(&request, &fd, 1, err);
+    fds_close(&fd, 1);
+    return upgrade->launcher_fd >= 0 ? RC_OK : RC_IO;
+}
+
 static void start_successor(struct node *node)
 {
     struct upgrade *upgrade = &node->upgrade;
     struct err_info err = {0};
     if (getpid() == 1) {
         fail(node, "the exit of PID 1 would end the container; replace the container instead");
-    } else if (handoff_spawn(&upgrade->channel, &upgrade->launcher, &err) != RC_OK) {
+    } else if (launch(upgrade, &err) != RC_OK) {
         fail(node, err.text);
     } else {
         upgrade->deadline_ms = time_mono_ms() + START_TIMEOUT_MS;
         enter(upgrade, UPGRADE_STARTING);
+    }
+}
+
+/* Once the successor has reported its ID, it no longer depends on the keeper. */
+static void follow_launcher(struct node *node)
+{
+    struct upgrade *upgrade = &node->upgrade;
+    struct keeper_response response;
+    int rc = keeper_receive_mt(upgrade->launcher_fd, 0, &response);
+    if (rc == RC_TIMEOUT) {
+        return;
+    }
+    fds_close(&upgrade->launcher_fd, 1);
+    if (rc == RC_OK) {
+        upgrade->launcher_status = response.wait_status;
+    } else if (upgrade->stage == UPGRADE_STARTING && upgrade->successor == 0) {
+        fail(node, response.err.text);
     }
 }
 
@@ -488,7 +517,7 @@ static void follow_successor(struct node *node)
     int rc = handoff_receive(&upgrade->channel, false, &message);
     if (rc == RC_OK) {
         on_message(node, &message);
-    } else if (rc == RC_CLOSED && (upgrade->successor != 0 || upgrade->launcher == 0)) {
+    } else if (rc == RC_CLOSED && (upgrade->successor != 0 || upgrade->launcher_fd < 0)) {
         fail_after_exit(node);
     } else if (upgrade->channel.broken || time_mono_ms() >= upgrade->deadline_ms) {
         fail(node, "the new process timed out");
@@ -504,9 +533,8 @@ static void on_tick(uv_timer_t *timer)
     if (node->control.phase == NODE_STOPPING) {
         return;
     }
-    if (upgrade->launcher != 0 &&
-        waitpid(upgrade->launcher, &upgrade->launcher_status, WNOHANG) != 0) {
-        upgrade->launcher = 0;
+    if (upgrade->launcher_fd >= 0) {
+        follow_launcher(node);
     }
     if (upgrade->paused_ms != 0 && time_mono_ms() - upgrade->paused_ms >= ADMIN_PAUSE_MS) {
         (void)resume_admin(node, NULL); /* on an error, clients keep waiting for the outcome */

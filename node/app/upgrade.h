@@ -12,7 +12,7 @@
  * commit, and the database keeps its format until then, so the old one recovers from any failure by
  * resuming what it paused. To the gossip core an upgrade is a disk stall followed by a restart.
  *
- * The old process starts the new one after SIGUSR2, or accepts an external one on
+ * The old process has its keeper start the new one after SIGUSR2, or accepts an external one on
  * node.upgradeSocket. It cannot kill an external process, so that one exits unless its commit is
  * confirmed. A container runtime would restart the old process, which would then take the node
  * back, so it stays until it is told to stop or no node is left.
@@ -51,7 +51,7 @@ struct blocked_handoff {
 struct upgrade {
     enum upgrade_stage stage;
     struct handoff channel;
-    pid_t launcher;      /* our child until it is reaped, else 0 */
+    int launcher_fd;     /* for the keeper's response on the process that it starts; -1: none */
     int launcher_status; /* from waitpid */
     pid_t successor;     /* the new process while it runs, else 0 */
     uint64_t paused_ms;  /* when the admin listeners paused; 0: they accept */

@@ -11,6 +11,10 @@
 
 #include <sys/types.h>
 
+/* A successor finds this variable in its environment, and its channel at this descriptor. */
+#define HANDOFF_VARIABLE "SKEIND_HANDOFF"
+enum { HANDOFF_FD = 3 };
+
 enum handoff_type {
     /* From the new process. */
     HANDOFF_PID = 1,     /* values: its process ID */
@@ -68,19 +72,20 @@ struct handoff {
 };
 
 /*
- * Call in main() before any thread starts; argv must outlive the process's other calls. In a
- * process that handoff_spawn started, it forks and the parent exits: systemd notices the exit of a
- * main process only if that is its own child.
+ * Call in main() before any thread starts. In a successor, it forks and the parent exits: systemd
+ * notices the exit of a main process only if that is its own child.
  */
-void handoff_init(char **argv);
+void handoff_init(void);
+
+/* Lets the next image of this process continue with the same channel. False after an error. */
+bool handoff_keep_across_exec(void);
 
 /* The channel to the process that this one replaces; closed after an ordinary start. */
 struct handoff handoff_from_parent(void);
 void handoff_set_parent(struct handoff channel);
 
-/* Runs the file that is now at this program's path, with the same arguments. The caller reaps it.
- */
-MUST_CHECK int handoff_spawn(struct handoff *ret_channel, pid_t *ret_pid, struct err_info *err);
+/* Opens the channel to a successor, which must get *ret_fd as HANDOFF_FD. The caller closes it. */
+MUST_CHECK int handoff_open(struct handoff *ret_channel, int *ret_fd, struct err_info *err);
 
 /* These pass a copy of fd (-1: none). They block for at most 2 seconds. */
 void handoff_send(struct handoff *channel, const struct handoff_message *message, int fd);

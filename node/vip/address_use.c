@@ -163,7 +163,7 @@ static void note_flows(void *arg, const struct nft_element *element)
     used[element->key[0] % STEER_BUCKETS] = true;
 }
 
-static int list_flows(const struct addr *address, bool *used)
+int address_use_flows(const struct addr *address, bool used[STEER_BUCKETS + 1])
 {
     int rc = nft_each_element(nft_reader(), address, STEER_UDP_BUCKETS, note_flows, used);
     return rc == RC_NOT_FOUND ? RC_OK : rc;
@@ -176,9 +176,6 @@ int address_use_buckets(const struct addr *address, const struct steer_spread *s
         .spread = spread, .used = ret_used, .sockets_max = ADDRESS_USE_SOCKETS_MAX};
     memset(ret_used, false, STEER_BUCKETS + 1);
     int rc = list_sockets(address, &listing);
-    if (rc == RC_OK && spread->port_count > 0) {
-        rc = list_flows(address, ret_used);
-    }
     if (rc != RC_OK || listing.socket_count >= ADDRESS_USE_SOCKETS_MAX) {
         memset(ret_used, true, STEER_BUCKETS + 1);
     }

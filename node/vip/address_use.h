@@ -11,11 +11,14 @@
 enum { ADDRESS_USE_SOCKETS_MAX = 1 << 16 };
 
 /*
- * Finds the buckets that have TCP connections or UDP flows here, except those of local clients.
+ * Finds the buckets that have TCP connections here, except those of local clients.
  * All are marked after RC_IO, and with ADDRESS_USE_SOCKETS_MAX connections or more.
  */
 int address_use_buckets(const struct addr *address, const struct steer_spread *spread,
                         bool ret_used[STEER_BUCKETS + 1]);
+
+/* Marks the buckets that have UDP flows. This and the next function need CAP_NET_ADMIN. */
+int address_use_flows(const struct addr *address, bool used[STEER_BUCKETS + 1]);
 
 /*
  * Adds the sampled handshakes whose result has become known within the last elapsed_ms. One has

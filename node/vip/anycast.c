@@ -54,7 +54,9 @@ bool anycast_needs_hush(const struct anycast *all)
 
 static int add_route(struct vip_net *net, struct anycast_address *one, struct err_info *err)
 {
-    int rc = tell(net, GUARD_ROUTE, one, err);
+    int ifindex = one->request.is_multipath ? one->request.ifindex : net->anycast.loopback;
+    int rc = vip_net_permits(net, &one->request.address, ifindex, err);
+    rc = rc != RC_OK ? rc : tell(net, GUARD_ROUTE, one, err);
     if (rc != RC_OK) {
         return rc;
     }
@@ -440,9 +442,12 @@ void anycast_adopt(struct vip_net *net, const struct anycast_legacy *legacy, uin
         return;
     }
     all->addresses = mem_array(legacy->count, sizeof(*all->addresses));
-    for (; all->count < legacy->count; all->count++) {
-        const struct anycast_inherited *from = &legacy->addresses[all->count];
-        all->addresses[all->count] = (struct anycast_address){
+    for (size_t i = 0; i < legacy->count; i++) {
+        const struct anycast_inherited *from = &legacy->addresses[i];
+        if (machine_is_foreign(&net->machine, &from->address)) {
+            continue;
+        }
+        all->addresses[all->count++] = (struct anycast_address){
             .request = {.address = from->address, .hold = from->holds},
             .holds = from->holds,
             .has_route = true,

@@ -113,7 +113,7 @@ static struct sharing *open_share(struct beat_thread *thread, const struct beat_
                     thread->steers.count < STEERS_MAX - BEAT_SHARED_MAX;
     if (item->share == NULL && (has_room || place->offer.is_shared)) {
         item->share = mem_new(sizeof(*item->share));
-        *item->share = (struct sharing){.self = thread->config.self,
+        *item->share = (struct sharing){.self = thread->config.is.self,
                                         .key = place->key,
                                         .send = send_message,
                                         .ctx = thread,

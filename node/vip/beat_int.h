@@ -7,15 +7,13 @@
 #ifndef SKEIN_NODE_VIP_BEAT_INT_H
 #define SKEIN_NODE_VIP_BEAT_INT_H
 
-#include "node/base/stall.h"
-#include "node/vip/beat_thread.h"
+#include "node/vip/beat_mail.h"
 #include "node/vip/service.h"
 #include "node/vip/steer.h"
 
 #include <pthread.h>
 
 enum {
-    BEAT_MOVES_MAX = 64, /* commands that wait; what is more is dropped */
     BEAT_REACHES_MAX = 256,
     BEAT_TYPE_SHARE = 64, /* of datagrams for share.h, beside those of enum claim_type */
 };
@@ -69,11 +67,6 @@ struct beat_forwarding {
     struct beat_checkup checkup;
 };
 
-struct beat_move {
-    uint64_t key;
-    uint64_t to;
-};
-
 struct beat_answer {
     uint64_t check;
     enum claim_reach reach;
@@ -83,23 +76,18 @@ struct beat_answer {
 struct beat_thread {
     struct beat_config config;
     pthread_t thread;
-    int wake_fd;
     void *stack;
-
-    pthread_mutex_t lock; /* the members of this paragraph; held for moments */
-    struct beat_world *next;
-    struct beat_keys *next_keys;
-    struct beat_report *report;
-    struct beat_move moves[BEAT_MOVES_MAX];
-    size_t move_count;
-    bool drain;
-    bool drain_changed;
-    bool stop;
-    struct beat_legacy *ret_legacy; /* set before stop */
-
-    _Atomic uint64_t heard_ms;
+    atomic_bool has_ended;
 
     /* The thread's own from here on. */
+    struct beat_mail mail;      /* the latest; a turn clears what it has applied */
+    struct beat_world *next;    /* that came with it */
+    struct beat_legacy *legacy; /* of the previous process, until the first world */
+    bool is_woken;              /* mail is waiting */
+    bool is_abandoned;
+    uint64_t polled_ms;
+    uint64_t heard_ms;
+    uint64_t told_heard_ms;
     struct beat_keys *keys;
     struct claim_core *core;
     struct vip_net *net; /* NULL: we cannot act */

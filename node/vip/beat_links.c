@@ -114,6 +114,8 @@ void beat_links_open(struct beat_thread *thread)
                 .guard_gone = on_guard_gone,
                 .anycast_changed = on_anycast_changed},
         .ctx = thread,
+        .node = thread->config.node,
+        .policy = thread->config.policy,
     };
     if (vip_net_open(&config, &thread->net, &thread->problem) != RC_OK) {
         thread->net = NULL; /* told in reports: we are a witness */
@@ -195,7 +197,7 @@ static uint16_t port_of_owner(const struct beat_thread *thread, uint64_t key)
     struct claim_view view;
     const struct beat_route *route =
         claim_find(thread->core, key, &view) ? beat_route_find(thread, view.owner) : NULL;
-    return route != NULL && route->port != 0 ? route->port : thread->config.port;
+    return route != NULL && route->port != 0 ? route->port : thread->config.is.port;
 }
 
 void beat_links_probe(void *ctx, uint64_t key, uint64_t check)
@@ -354,8 +356,8 @@ static void will_page(struct beat_thread *thread, const struct beat_route *route
     size_t len = claim_wire_encode(msg, body);
     const struct beat_head head = {
         .type = CLAIM_WILL,
-        .sender = thread->config.self,
-        .start = thread->config.start,
+        .sender = thread->config.is.self,
+        .start = thread->config.is.start,
         .receiver = route->id,
     };
     len = beat_seal_close(thread->keys, &head, body, len, datagram);

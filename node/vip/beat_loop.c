@@ -7,10 +7,11 @@
  */
 #include "node/vip/beat_int.h"
 
-#include "node/base/check.h"
+#include "node/base/fd_message.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/vip/claim_wire.h"
+#include "node/vip/vip_net_int.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -20,7 +21,6 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 enum {
@@ -29,6 +29,8 @@ enum {
     COUNTERS_MS = 1000,  /* counters alone */
     NICE = -11,          /* where real-time priority is not allowed */
     STOP_REPEATS = 2,    /* of what is said at the end */
+    POLL_MS = 5,         /* for which a response of the node proves that it runs */
+    WAKES_MAX = 64,      /* of one turn */
 };
 
 /* ---- look-ups ---- */
@@ -95,8 +97,8 @@ void beat_send_bytes(struct beat_thread *thread, uint64_t to, uint8_t type, cons
     uint8_t datagram[BEAT_DATAGRAM_MAX];
     const struct beat_head head = {
         .type = type,
-        .sender = thread->config.self,
-        .start = thread->config.start,
+        .sender = thread->config.is.self,
+        .start = thread->config.is.start,
         .counter = ++thread->counter,
         .receiver = to,
     };
@@ -105,8 +107,8 @@ void beat_send_bytes(struct beat_thread *thread, uint64_t to, uint8_t type, cons
      * holds all heartbeats back for a second when loss makes that fail. */
     int flags = MSG_DONTWAIT | MSG_NOSIGNAL | (route->echoed ? MSG_CONFIRM : 0);
     route->echoed = false;
-    if (sendto(thread->config.fd, datagram, len, flags, &route->addr.sa, addr_len(&route->addr)) <
-        0) {
+    if (sendto(thread->config.fds[BEAT_FD_UDP], datagram, len, flags, &route->addr.sa,
+               addr_len(&route->addr)) < 0) {
         thread->send_errors++; /* as if it were lost on its way */
     }
 }
@@ -168,7 +170,7 @@ static void on_datagram(struct beat_thread *thread, const uint8_t *bytes, size_t
     size_t body_len;
     struct claim_msg msg;
     if (beat_seal_open(thread->keys, bytes, len, &head, &body, &body_len) != RC_OK ||
-        head.receiver != thread->config.self) {
+        head.receiver != thread->config.is.self) {
         thread->refused++;
         return;
     }
@@ -204,7 +206,7 @@ static void receive(struct beat_thread *thread)
 {
     uint8_t bytes[BEAT_DATAGRAM_MAX + 1]; /* one more shows what is too long */
     for (size_t i = 0; i < DATAGRAMS_MAX; i++) {
-        ssize_t len = recv(thread->config.fd, bytes, sizeof(bytes), MSG_DONTWAIT);
+        ssize_t len = recv(thread->config.fds[BEAT_FD_UDP], bytes, sizeof(bytes), MSG_DONTWAIT);
         if (len >= 0) {
             on_datagram(thread, bytes, (size_t)len);
         } else if (errno == EAGAIN) {
@@ -262,8 +264,8 @@ static void take_routes(struct beat_thread *thread, const struct beat_world *wor
 
 static void resume_claims(struct beat_thread *thread)
 {
-    const struct beat_legacy *legacy = thread->config.legacy;
-    thread->config.legacy = NULL;
+    struct beat_legacy *legacy = thread->legacy;
+    thread->legacy = NULL;
     if (legacy != NULL) {
         beat_forward_resume(thread, legacy);
     }
@@ -279,6 +281,7 @@ static void resume_claims(struct beat_thread *thread)
             (void)vip_net_drop(thread->net, &claim->at.addr, NULL); /* it may be gone already */
         }
     }
+    beat_legacy_free(legacy);
 }
 
 static void save_claims(struct beat_thread *thread, struct beat_legacy *legacy)
@@ -331,8 +334,8 @@ static void take_world(struct beat_thread *thread, struct beat_world *world)
     thread->places = places;
     thread->place_count = count;
     if (thread->net != NULL) { /* first, so that a change of mode leaves no gap */
-        if (thread->config.legacy != NULL) {
-            anycast_adopt(thread->net, &thread->config.legacy->anycast, thread->now_ms);
+        if (thread->legacy != NULL) {
+            anycast_adopt(thread->net, &thread->legacy->anycast, thread->now_ms);
         }
         mem_free(thread->anycast);
         thread->anycast = world->anycast;
@@ -350,46 +353,74 @@ static void take_world(struct beat_thread *thread, struct beat_world *world)
     beat_world_free(world);
 }
 
-/* Returns whether the thread is to go on. */
-static bool take_mail(struct beat_thread *thread)
+/* The guard acts first, because the exit of a process that has packet sockets is slow. */
+static void abandon(struct beat_thread *thread)
 {
-    struct beat_move moves[BEAT_MOVES_MAX];
-    pthread_mutex_lock(&thread->lock);
-    struct beat_world *world = thread->next;
-    thread->next = NULL;
-    struct beat_keys *keys = thread->next_keys;
-    thread->next_keys = NULL;
-    size_t move_count = thread->move_count;
-    memcpy(moves, thread->moves, move_count * sizeof(moves[0]));
-    thread->move_count = 0;
-    bool drain_changed = thread->drain_changed;
-    bool drain = thread->drain;
-    thread->drain_changed = false;
-    bool stop = thread->stop;
-    pthread_mutex_unlock(&thread->lock);
-    if (keys != NULL) {
+    thread->is_abandoned = true;
+    thread->mail = (struct beat_mail){.ending = BEAT_STOP};
+    if (thread->net != NULL) {
+        (void)shutdown(thread->net->guard.fd, SHUT_WR);
+    }
+    fds_close(&thread->config.fds[BEAT_FD_UDP], 1); /* a restarted node may need the port */
+    if (thread->config.abandoned != NULL) {
+        thread->config.abandoned();
+    }
+}
+
+static bool send_frame(struct beat_thread *thread, enum beat_frame_type type)
+{
+    const struct beat_frame frame = {type, thread->heard_ms};
+    thread->told_heard_ms = thread->heard_ms;
+    return !thread->is_abandoned &&
+           beat_bytes_write(thread->config.fds[BEAT_FD_STREAM], &frame, sizeof(frame));
+}
+
+/* Blocks while the node is frozen. */
+static void poll_node(struct beat_thread *thread)
+{
+    struct beat_mail *mail = &thread->mail;
+    if (thread->is_abandoned ||
+        (!thread->is_woken && time_mono_ms() < thread->polled_ms + POLL_MS)) {
+        return;
+    }
+    thread->is_woken = false;
+    if (!send_frame(thread, BEAT_FRAME_POLL) ||
+        !beat_mail_read(thread->config.fds[BEAT_FD_STREAM], mail, &thread->next) ||
+        (thread->keys == NULL && mail->keys.count == 0)) {
+        abandon(thread);
+    } else if (mail->keys.count > 0) {
         beat_keys_free(thread->keys);
-        thread->keys = keys;
+        thread->keys = beat_keys_copy(&mail->keys);
+        crypto_wipe(&mail->keys, sizeof(mail->keys));
         thread->wills_due = true; /* they are sealed already */
     }
-    if (world != NULL) {
-        take_world(thread, world);
+    thread->polled_ms = time_mono_ms();
+}
+
+static void take_mail(struct beat_thread *thread)
+{
+    struct beat_mail *mail = &thread->mail;
+    if (thread->next != NULL) {
+        take_world(thread, thread->next);
+        thread->next = NULL;
     }
-    for (size_t i = 0; i < move_count; i++) {
-        if (claim_move(thread->core, moves[i].key, moves[i].to, thread->now_ms) != RC_OK) {
+    for (size_t i = 0; i < mail->move_count; i++) {
+        const struct beat_move *move = &mail->moves[i];
+        if (claim_move(thread->core, move->key, move->to, thread->now_ms) != RC_OK) {
             thread->dirty = true; /* who asked watches the views */
         }
     }
-    if (drain_changed || thread->order != stall_current_order) {
-        thread->order = stall_current_order;
+    if (mail->drain_changed || thread->order != mail->order) {
+        thread->order = mail->order;
         claim_set_stale(thread->core, thread->order != STALL_CONTINUE);
-        thread->is_draining = drain || thread->order >= STALL_OFFER_ADDRESSES;
+        thread->is_draining = mail->drain || thread->order >= STALL_OFFER_ADDRESSES;
         claim_drain(thread->core, thread->is_draining, thread->now_ms);
         if (thread->anycast != NULL) {
             apply_anycast(thread);
         }
     }
-    return !stop;
+    mail->move_count = 0;
+    mail->drain_changed = false;
 }
 
 /* ---- reports ---- */
@@ -397,7 +428,6 @@ static bool take_mail(struct beat_thread *thread)
 static void fill_report(struct beat_thread *thread, struct beat_report *report)
 {
     size_t count = claim_count(thread->core);
-    mem_free(report->views);
     report->views = mem_array(count + 1, sizeof(*report->views));
     report->view_count = count;
     for (size_t i = 0; i < count; i++) {
@@ -415,57 +445,54 @@ static void fill_report(struct beat_thread *thread, struct beat_report *report)
     if (thread->net != NULL) {
         vip_net_stats(thread->net, &report->net);
         vip_net_footprint(thread->net, &report->footprint);
-        mem_free(report->anycast);
         report->anycast = anycast_views(thread->net, &report->anycast_count);
     }
     report->datagrams_refused = thread->refused;
     report->send_errors = thread->send_errors;
+    report->events = mem_array(thread->event_count + 1, sizeof(*report->events));
+    memcpy(report->events, thread->events, thread->event_count * sizeof(*report->events));
+    report->event_count = thread->event_count;
+    report->events_left_out = thread->events_left_out;
 }
 
-/* Events go behind those that nobody took yet. */
-static void add_events(struct beat_thread *thread, struct beat_report *report)
-{
-    size_t room = BEAT_EVENTS_MAX - MIN(report->event_count, (size_t)BEAT_EVENTS_MAX);
-    size_t count = MIN(thread->event_count, room);
-    report->events =
-        mem_grow(report->events, report->event_count + count + 1, sizeof(*report->events));
-    memcpy(report->events + report->event_count, thread->events, count * sizeof(thread->events[0]));
-    report->event_count += count;
-    report->events_left_out += thread->events_left_out + thread->event_count - count;
-    thread->event_count = 0;
-    thread->events_left_out = 0;
-}
-
+/* The next poll notices a failure to send. */
 static void report(struct beat_thread *thread)
 {
     uint64_t waited_ms = thread->now_ms - thread->reported_ms;
     if (!thread->urgent && (waited_ms < REPORT_MS || (!thread->dirty && waited_ms < COUNTERS_MS))) {
+        if (thread->heard_ms >= thread->told_heard_ms + REPORT_MS) {
+            (void)send_frame(thread, BEAT_FRAME_HEARD);
+        }
         return;
     }
-    pthread_mutex_lock(&thread->lock);
-    struct beat_report *made = thread->report;
-    thread->report = NULL;
-    pthread_mutex_unlock(&thread->lock);
-    made = made != NULL ? made : mem_new(sizeof(*made));
+    struct beat_report *made = mem_new(sizeof(*made));
     fill_report(thread, made);
-    add_events(thread, made);
-    pthread_mutex_lock(&thread->lock);
-    ASSERT(thread->report == NULL); /* only this thread makes them */
-    thread->report = made;
-    pthread_mutex_unlock(&thread->lock);
+    if (send_frame(thread, BEAT_FRAME_REPORT)) {
+        (void)beat_report_write(thread->config.fds[BEAT_FD_STREAM], made);
+    }
+    beat_report_free(made);
+    thread->event_count = 0;
+    thread->events_left_out = 0;
     thread->dirty = thread->urgent = false;
     thread->reported_ms = thread->now_ms;
-    thread->config.wake_mt(thread->config.ctx);
 }
 
 /* ---- life ---- */
 
 /* Ahead of others where that is allowed; nothing depends on it but margins. */
-static void raise_priority(struct beat_thread *thread)
+static bool raise_priority(pid_t task)
 {
     const struct sched_param param = {.sched_priority = 1};
-    thread->realtime = pthread_setschedparam(pthread_self(), SCHED_RR, &param) == 0 ||
-                       setpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid), NICE) == 0;
+    return sched_setscheduler(task, SCHED_RR | SCHED_RESET_ON_FORK, &param) == 0 ||
+           setpriority(PRIO_PROCESS, (id_t)task, NICE) == 0;
+}
+
+/* Each turn waits for the link's thread. Signal 0 proves that the thread belongs to the node. */
+static void raise_priorities(struct beat_thread *thread)
+{
+    pid_t link = thread->config.is.link_thread;
+    thread->realtime = raise_priority(gettid()) && link > 0 &&
+                       tgkill(thread->config.node, link, 0) == 0 && raise_priority(link);
 }
 
 static int timeout_of(const struct beat_thread *thread)
@@ -481,21 +508,30 @@ static void wait(struct beat_thread *thread)
 {
     struct pollfd fds[3 + SERVICE_ASKS_MAX];
     nfds_t count = 0;
-    fds[count++] = (struct pollfd){.fd = thread->config.fd, .events = POLLIN};
-    fds[count++] = (struct pollfd){.fd = thread->wake_fd, .events = POLLIN};
+    fds[count++] = (struct pollfd){.fd = thread->config.fds[BEAT_FD_UDP], .events = POLLIN};
+    fds[count++] = (struct pollfd){.fd = thread->config.fds[BEAT_FD_WAKE], .events = POLLIN};
     if (thread->net != NULL) {
         fds[count++] = (struct pollfd){.fd = vip_net_fd(thread->net), .events = POLLIN};
     }
     count += service_fds(&thread->service, fds + count);
     (void)poll(fds, count, timeout_of(thread)); /* EINTR: an early turn */
-    if ((fds[1].revents & POLLIN) != 0) {
-        uint64_t wakes;
-        (void)!read(thread->wake_fd, &wakes, sizeof(wakes)); /* only clears it */
+    thread->is_woken = fds[1].revents != 0;
+    char byte;
+    ssize_t len = thread->is_woken ? 1 : -1;
+    for (size_t i = 0; i < WAKES_MAX && len > 0; i++) {
+        len = recv(fds[1].fd, &byte, 1, MSG_DONTWAIT);
+    }
+    if (len == 0) {
+        abandon(thread);
     }
 }
 
 static bool turn(struct beat_thread *thread)
 {
+    poll_node(thread);
+    if (thread->is_abandoned) {
+        return false;
+    }
     thread->now_ms = time_mono_ms();
     receive(thread);
     if (thread->net != NULL) {
@@ -504,7 +540,8 @@ static bool turn(struct beat_thread *thread)
     }
     service_run(&thread->service, thread->now_ms);
     beat_links_turn(thread);
-    bool goes_on = take_mail(thread);
+    take_mail(thread);
+    bool goes_on = thread->mail.ending == BEAT_CONTINUE;
     if (goes_on && thread->now_ms >= claim_due(thread->core)) {
         claim_tick(thread->core, thread->now_ms);
     }
@@ -516,29 +553,64 @@ static bool turn(struct beat_thread *thread)
     return goes_on;
 }
 
+/* Returns what the next process needs, or NULL after a stop. */
+static struct beat_legacy *finish_claims(struct beat_thread *thread)
+{
+    thread->now_ms = time_mono_ms();
+    if (thread->mail.ending != BEAT_DETACH) {
+        beat_forward_stop(thread, NULL);
+        claim_stop(thread->core, thread->now_ms);
+        return NULL;
+    }
+    struct beat_legacy *legacy = mem_new(sizeof(*legacy));
+    legacy->anycast.is_supported = thread->mail.with_anycast;
+    legacy->has_forwarding = thread->mail.with_forwarding;
+    beat_forward_stop(thread, legacy);
+    save_claims(thread, legacy);
+    return legacy;
+}
+
+static void close_legacy(struct beat_legacy *legacy)
+{
+    if (legacy != NULL) {
+        steer_end_all(&legacy->steers);
+        beat_legacy_free(legacy);
+    }
+}
+
 void *beat_loop_run(void *arg)
 {
     struct beat_thread *thread = arg;
+    const struct beat_identity *is = &thread->config.is;
+    int stream_fd = thread->config.fds[BEAT_FD_STREAM];
     thread->now_ms = time_mono_ms();
-    thread->core = claim_new(thread->config.self, thread->config.seed, &ops, thread);
-    thread->counter = thread->config.legacy != NULL ? thread->config.legacy->counter : 0;
+    thread->core = claim_new(is->self, is->seed, &ops, thread);
+    thread->legacy = is->has_legacy != 0 ? beat_legacy_read(stream_fd) : NULL;
+    if (is->has_legacy != 0 && thread->legacy == NULL) {
+        abandon(thread);
+    }
+    thread->counter = thread->legacy != NULL ? thread->legacy->counter : 0;
     beat_links_open(thread);
-    raise_priority(thread);
+    raise_priorities(thread);
     thread->dirty = thread->urgent = true;
     while (turn(thread)) {
         wait(thread);
     }
-    thread->now_ms = time_mono_ms();
-    beat_forward_stop(thread, thread->ret_legacy);
-    if (thread->ret_legacy != NULL) {
-        save_claims(thread, thread->ret_legacy);
-    } else {
-        claim_stop(thread->core, thread->now_ms);
-    }
+    struct beat_legacy *legacy = finish_claims(thread);
     thread->urgent = true;
     report(thread);
     beat_links_close(thread);
+    fds_close(&thread->config.fds[BEAT_FD_UDP], 1);
+    thread->has_ended = true;
+    if (send_frame(thread, BEAT_FRAME_END) && legacy != NULL) {
+        (void)beat_legacy_write(stream_fd, legacy);
+    }
+    fds_close(thread->config.fds, BEAT_FDS);
+    close_legacy(legacy);
+    close_legacy(thread->legacy);
     claim_free(thread->core);
+    beat_world_free(thread->next);
+    beat_keys_free(thread->keys);
     mem_free(thread->routes);
     mem_free(thread->places);
     mem_free(thread->anycast);

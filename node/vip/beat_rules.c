@@ -39,7 +39,7 @@ static void add_node(struct beat_thread *thread, const struct beat_place *place,
 {
     struct steer_plan *plan = &layout->plan;
     uint8_t at = plan->node_count;
-    bool is_self = row->id == thread->config.self;
+    bool is_self = row->id == thread->config.is.self;
     if (!beat_rules_reach(thread, place, row, &plan->nodes[at]) && !is_self) {
         return;
     }
@@ -63,7 +63,7 @@ static void add_node(struct beat_thread *thread, const struct beat_place *place,
 static void lay_out(struct beat_thread *thread, const struct beat_place *place,
                     const struct share_table *table, struct beat_layout *layout)
 {
-    const struct share_row self = {.id = thread->config.self};
+    const struct share_row self = {.id = thread->config.is.self};
     struct steer_plan *plan = &layout->plan;
     bool has_self = share_table_find(table, self.id) != NULL;
     *layout = (struct beat_layout){.plan = {.address = place->at.addr,
@@ -143,7 +143,9 @@ void beat_rules_apply(struct beat_thread *thread, const struct beat_place *place
         return;
     }
     beat_rules_lay_out(thread, place, item, &layout);
-    share->local.has_rules = steer_apply(&thread->steers, &layout.plan, NULL) == RC_OK;
+    share->local.has_rules =
+        vip_net_permits(thread->net, &place->at.addr, place->at.ifindex, NULL) == RC_OK &&
+        steer_apply(&thread->steers, &layout.plan, NULL) == RC_OK;
     if (!share->local.has_rules && item->retry_ms == 0 && !share->local.offer.is_shared) {
         beat_event(thread, CLAIM_EVENT_RESETS, item->key, 0, CLAIM_NO_RULE);
     }

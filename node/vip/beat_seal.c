@@ -6,23 +6,12 @@
 #include "node/base/byte_order.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "node/tls/crypto.h"
 #include "node/tls/key_derive.h"
 #include "node/vip/claim_wire.h"
 
 #include <string.h>
 
 enum { VERSION = 1, REORDER_MAX = 63 };
-
-struct beat_key {
-    uint32_t id; /* names the key in heads; not secret */
-    uint8_t secret[SHA256_BYTES];
-};
-
-struct beat_keys {
-    size_t count; /* the first seals, all open */
-    struct beat_key keys[KEY_FILE_KEYS_MAX];
-};
 
 struct beat_keys *beat_keys_new(const struct key_ring *ring)
 {

@@ -14,6 +14,7 @@
 #include "node/base/defs.h"
 #include "node/base/errors.h"
 #include "node/base/replay.h"
+#include "node/tls/crypto.h"
 #include "node/tls/key_file.h"
 
 enum {
@@ -23,7 +24,15 @@ enum {
     BEAT_DATAGRAM_MAX = 1200,
 };
 
-struct beat_keys;
+struct beat_key {
+    uint32_t id; /* names the key in heads; not secret */
+    uint8_t secret[SHA256_BYTES];
+};
+
+struct beat_keys {
+    size_t count; /* the first seals, all open */
+    struct beat_key keys[KEY_FILE_KEYS_MAX];
+};
 
 /* The keys are copied, derived. */
 struct beat_keys *beat_keys_new(const struct key_ring *ring);

@@ -2,14 +2,14 @@
  * The beat thread: the claims' machine with its socket, links, guard and clock, apart from
  * everything that may take its time.
  *
- * One thread with raised priority and locked memory where the system allows it. It shares nothing
- * with others but what passes through here: the control thread posts the newest world and commands,
- * and takes reports; one lock is held for moments. It writes no log and waits for nobody.
- * Thread: functions that end in _mt may be called from any thread, the others from one.
+ * One thread of the keeper, with raised priority and locked memory where the system allows it. The
+ * node posts the newest world and commands, and takes reports, through beat_link.h. The thread
+ * writes no log and never waits for the node's control thread.
  */
 #ifndef SKEIN_NODE_VIP_BEAT_THREAD_H
 #define SKEIN_NODE_VIP_BEAT_THREAD_H
 
+#include "node/vip/address_policy.h"
 #include "node/vip/anycast.h"
 #include "node/vip/beat_seal.h"
 #include "node/vip/claim.h"
@@ -85,39 +85,42 @@ struct beat_legacy {
 struct beat_inherited *beat_legacy_add(struct beat_legacy *legacy); /* returns a zeroed item */
 void beat_legacy_free(struct beat_legacy *legacy);                  /* NULL is accepted */
 
-struct beat_config {
-    const struct beat_legacy *legacy; /* outlives the thread; NULL: none */
+/* What the node chooses for its thread. */
+struct beat_identity {
     uint64_t self;
     uint64_t start; /* drawn at this start; told in our facts */
     uint64_t seed;
-    int fd;                       /* bound UDP socket, taken over */
-    uint16_t port;                /* of our own data plane, see beat_member; 0: none */
-    bool act;                     /* open links and guard: else we are a witness alone */
-    const struct beat_keys *keys; /* copied */
-    void (*wake_mt)(void *ctx);   /* from the beat thread: there is a report to take */
-    void *ctx;
+    uint16_t port;      /* of our own data plane, see beat_member; 0: none */
+    uint8_t has_legacy; /* the stream begins with one */
+    pid_t link_thread;  /* gets the thread's priority; 0: none */
 };
 
-/* A bound socket for it; ret_addr has the port. RC_BUSY, RC_IO with a text. */
-MUST_CHECK int beat_socket_open(const struct addr *bind, int *ret_fd, struct addr *ret_addr,
-                                struct err_info *err);
+enum beat_fd {
+    BEAT_FD_WAKE,   /* a message on it announces mail */
+    BEAT_FD_STREAM, /* see beat_mail.h */
+    BEAT_FD_UDP,    /* bound */
+    BEAT_FDS,
+};
+
+struct beat_config {
+    struct beat_identity is;
+    int fds[BEAT_FDS]; /* taken over after a successful start */
+    pid_t node;
+    bool act; /* open links and guard: else we are a witness alone */
+    struct address_policy policy;
+    /* Runs on the thread if the node is gone or its mail is invalid, after the guard has been told
+     * to act. If it returns or is NULL, the thread ends as after BEAT_STOP. */
+    void (*abandoned)(void);
+};
 
 /* RC_IO: no thread can be made. */
 MUST_CHECK int beat_thread_start(const struct beat_config *config, struct beat_thread **ret_thread,
                                  struct err_info *err);
 
-/* Let go of everything, tell the others, end the thread, the guard and the links. Blocks for
- * moments. NULL is accepted. */
-void beat_thread_stop(struct beat_thread *thread);
-
-/* As beat_thread_stop, but addresses stay on their links and peers are not notified. */
-void beat_thread_detach(struct beat_thread *thread, struct beat_legacy *ret_legacy);
-
-/* Takes the world over; the newest one counts. */
-void beat_thread_world_mt(struct beat_thread *thread, struct beat_world *world);
-void beat_thread_keys_mt(struct beat_thread *thread, const struct beat_keys *keys); /* copied */
-void beat_thread_drain_mt(struct beat_thread *thread, bool draining);
-void beat_thread_move_mt(struct beat_thread *thread, uint64_t key, uint64_t to);
+/* Whether beat_thread_join would return within moments. NULL is accepted by both. */
+bool beat_thread_has_ended(const struct beat_thread *thread);
+/* Waits until the node has ended or left the thread, and frees it. */
+void beat_thread_join(struct beat_thread *thread);
 
 /* ---- out ---- */
 
@@ -163,11 +166,6 @@ struct beat_report {
     uint64_t send_errors;
 };
 
-/* When the last authentic datagram of a member arrived; 0: never. */
-uint64_t beat_thread_heard_ms_mt(const struct beat_thread *thread);
-
-/* The newest report, or NULL: nothing changed since the last one. */
-struct beat_report *beat_thread_take_mt(struct beat_thread *thread);
 void beat_report_free(struct beat_report *report); /* NULL is accepted */
 
 #endif

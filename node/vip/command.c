@@ -1,5 +1,5 @@
 /*
- * The node's side of a command: starts the supervisor, reads its result and reaps it.
+ * The keeper's side of a command: starts the supervisor, reads its result and reaps it.
  */
 #include "node/vip/command.h"
 

@@ -1,10 +1,10 @@
 /*
  * Runs a command of the node's settings: for an event of a virtual address, or for DNS-01.
  *
- * The node starts a supervisor, which is this program again, as the leader of a new process group.
+ * The keeper starts a supervisor, which is this program again, as the leader of a process group.
  * The supervisor gives up its capabilities, starts the command and collects its output. It kills
- * the group when the command ends or times out, when the node exits, and when the address of a gain
- * leaves its interface. So a node that crashes or freezes leaves no gain running.
+ * the group when the command ends or times out, when the keeper exits, and when the address of a
+ * gain leaves its interface. So a node that crashes or freezes leaves no gain running.
  * Thread: any one; no call waits for the command.
  */
 #ifndef SKEIN_NODE_VIP_COMMAND_H

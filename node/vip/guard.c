@@ -8,6 +8,7 @@
  */
 #include "node/vip/guard.h"
 
+#include "node/base/fd_message.h"
 #include "node/base/timesrc.h"
 #include "node/vip/guard_state.h"
 #include "node/vip/netlink.h"
@@ -89,13 +90,9 @@ static bool hear(struct guard *guard)
     struct guard_record record;
     for (;;) {
         /* A descriptor of guard_link_lend only has to stay open. */
-        _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
-        struct iovec data = {&record, sizeof(record)};
-        struct msghdr message = {.msg_iov = &data,
-                                 .msg_iovlen = 1,
-                                 .msg_control = control,
-                                 .msg_controllen = sizeof(control)};
-        ssize_t len = recvmsg(guard->fd, &message, MSG_DONTWAIT);
+        int lent;
+        ssize_t len =
+            fd_message_receive(guard->fd, &record, sizeof(record), &lent, 1, MSG_DONTWAIT);
         if (len > 0) {
             guard->heard_ms = time_mono_ms();
             (void)guard_take(&guard->state, &record, (size_t)len); /* not one: it still lives */
@@ -133,9 +130,9 @@ static void wait_for_router(const struct guard *guard)
         (void)poll(&gone, 1, CLOSING_MS);
         return;
     }
-    /* Before Linux 5.3 there is no such descriptor, but the router's end changes the parent. */
+    /* Before Linux 5.3 there is no such descriptor. */
     uint64_t deadline_ms = time_mono_ms() + CLOSING_MS;
-    while (getppid() == guard->router_pid && time_mono_ms() < deadline_ms) {
+    while (kill(guard->router_pid, 0) == 0 && time_mono_ms() < deadline_ms) {
         (void)poll(NULL, 0, 1);
     }
 }
@@ -189,7 +186,7 @@ int vip_guard_main(int argc, char **argv)
     static struct guard guard;
     struct err_info err;
     char *end = NULL;
-    if (argc != 4) {
+    if (argc != 5) {
         return STATUS_USAGE;
     }
     guard.fd = (int)strtol(argv[2], &end, 10);
@@ -200,13 +197,16 @@ int vip_guard_main(int argc, char **argv)
     if (*end != '\0' || guard.fence_ms == 0) {
         return STATUS_USAGE;
     }
+    guard.router_pid = (pid_t)strtol(argv[4], &end, 10);
+    if (*end != '\0' || guard.router_pid <= 0) {
+        return STATUS_USAGE;
+    }
     detach(&guard);
     if (netlink_open(&guard.netlink, &err) != RC_OK) {
         return 1; /* the router sees the end of the stream */
     }
     guard.will_fds[0] = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     guard.will_fds[1] = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    guard.router_pid = getppid();
     guard.router_fd = (int)syscall(SYS_pidfd_open, guard.router_pid, 0);
     serve(&guard);
     return 0;

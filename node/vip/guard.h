@@ -16,7 +16,7 @@
 
 /*
  * argv[1] of the guard process. argv[2] is the descriptor of its end of the pair, argv[3] the fence
- * in milliseconds.
+ * in milliseconds, and argv[4] the process that has the clients' connections.
  */
 #define VIP_GUARD_FLAG "--vip-guard"
 

@@ -4,6 +4,7 @@
  */
 #include "node/vip/guard_link.h"
 
+#include "node/base/fd_message.h"
 #include "node/base/kernel_file.h"
 #include "node/vip/guard.h"
 
@@ -24,16 +25,17 @@ enum {
     STOP_WAIT_MS = 200,
 };
 
-static int spawn(const char *program, int fd, uint32_t fence_ms, pid_t *ret_pid,
+static int spawn(const char *program, int fd, uint32_t fence_ms, pid_t node, pid_t *ret_pid,
                  struct err_info *err)
 {
-    char fence[16], number[16], name[] = "skein-guard", flag[] = VIP_GUARD_FLAG;
-    char *const argv[] = {name, flag, number, fence, NULL};
+    char fence[16], number[16], pid[16], name[] = "skein-guard", flag[] = VIP_GUARD_FLAG;
+    char *const argv[] = {name, flag, number, fence, pid, NULL};
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attr;
     sigset_t all, blocked;
     (void)snprintf(fence, sizeof(fence), "%u", fence_ms);
     (void)snprintf(number, sizeof(number), "%d", GUARD_FD);
+    (void)snprintf(pid, sizeof(pid), "%d", node);
     (void)sigfillset(&all);
     /* Not even a signal that comes before it runs may end it; it keeps them blocked. */
     (void)sigemptyset(&blocked);
@@ -64,7 +66,7 @@ static int spawn(const char *program, int fd, uint32_t fence_ms, pid_t *ret_pid,
     return code == 0 ? RC_OK : err_set(err, RC_IO, "guard: %s: %s", program, strerror(code));
 }
 
-int guard_link_start(struct guard_link *link, const char *program, uint32_t fence_ms,
+int guard_link_start(struct guard_link *link, const char *program, uint32_t fence_ms, pid_t node,
                      struct err_info *err)
 {
     const int size = SEND_BUFFER;
@@ -78,7 +80,7 @@ int guard_link_start(struct guard_link *link, const char *program, uint32_t fenc
                          sizeof(size)); /* as far as it goes */
     }
     int rc = spawn(program != NULL ? program : kernel_file_path(KERNEL_FILE_PROGRAM), pair[1],
-                   fence_ms, &link->pid, err);
+                   fence_ms, node, &link->pid, err);
     (void)close(pair[1]);
     if (rc != RC_OK) {
         (void)close(pair[0]);
@@ -128,16 +130,5 @@ int guard_link_tell(const struct guard_link *link, const struct guard_record *re
 
 int guard_link_lend(const struct guard_link *link, int fd)
 {
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(fd))] = {0};
-    char no_record = 0;
-    struct iovec data = {&no_record, 1};
-    struct msghdr message = {.msg_iov = &data,
-                             .msg_iovlen = 1,
-                             .msg_control = control,
-                             .msg_controllen = sizeof(control)};
-    struct cmsghdr *rights = (void *)control;
-    *rights = (struct cmsghdr){
-        .cmsg_len = CMSG_LEN(sizeof(fd)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
-    memcpy(CMSG_DATA(rights), &fd, sizeof(fd));
-    return sendmsg(link->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 ? RC_CLOSED : RC_OK;
+    return fd_message_send(link->fd, "", 1, &fd, 1, MSG_DONTWAIT) < 0 ? RC_CLOSED : RC_OK;
 }

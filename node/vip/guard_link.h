@@ -23,7 +23,7 @@ struct guard_link {
  * Blocks until the program is running (vfork and exec, about a millisecond).
  */
 MUST_CHECK int guard_link_start(struct guard_link *link, const char *program, uint32_t fence_ms,
-                                struct err_info *err);
+                                pid_t node, struct err_info *err);
 
 /*
  * End the guard and reap it: it removes what it still knows of. Waits at most 200 ms; a guard that

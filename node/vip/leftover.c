@@ -6,9 +6,7 @@
 #include "node/base/mem.h"
 #include "node/vip/vip_net_int.h"
 
-#include <stdlib.h>
 #include <string.h>
-#include <sys/utsname.h>
 
 enum { LOOPBACK_INDEX = 1 }; /* in every network namespace of Linux */
 
@@ -103,15 +101,6 @@ int leftover_find(struct footprint *found, struct err_info *err)
     return rc;
 }
 
-static bool kernel_marks_addresses(void)
-{
-    struct utsname system = {0};
-    char *rest = NULL;
-    (void)uname(&system); /* cannot fail */
-    long major = strtol(system.release, &rest, 10);
-    return major > 5 || (major == 5 && *rest == '.' && strtol(rest + 1, NULL, 10) >= 18);
-}
-
 struct places {
     const struct addr *address;
     int ifindexes[8];
@@ -133,7 +122,7 @@ static int remove_all(struct netlink *netlink, const struct addr *address, bool 
     struct places places = {.address = address};
     bool has_route = netlink_remove_local_route(netlink, address, LOOPBACK_INDEX, NULL) == RC_OK;
     *was_on_loopback |= has_route;
-    if (has_route && !kernel_marks_addresses()) { /* the route is the only evidence there */
+    if (has_route && !machine_marks_addresses()) { /* the route is the only evidence there */
         places.ifindexes[places.count++] = LOOPBACK_INDEX;
     }
     int rc = netlink_each_address(netlink, 0, add_place, &places, err);
@@ -160,15 +149,15 @@ int leftover_remove(const struct addr *address, bool *was_on_loopback, struct er
 
 /* ---- ARP settings ---- */
 
-int leftover_restore_arp(const struct footprint *footprint, struct err_info *err)
+int leftover_restore_arp(const struct guard_arp *arps, size_t count, struct err_info *err)
 {
     struct machine machine;
     int rc = machine_open(&machine, false, err);
     if (rc != RC_OK) {
         return rc;
     }
-    for (size_t i = 0; i < footprint->arp_count && rc == RC_OK; i++) {
-        const struct guard_arp *before = &footprint->arps[i];
+    for (size_t i = 0; i < count && rc == RC_OK; i++) {
+        const struct guard_arp *before = &arps[i];
         const struct netlink_link *link = machine_link(&machine, before->ifindex);
         if (link == NULL) {
             continue;

@@ -37,7 +37,8 @@ MUST_CHECK int leftover_find(struct footprint *found, struct err_info *err);
 MUST_CHECK int leftover_remove(const struct addr *address, bool *was_on_loopback,
                                struct err_info *err);
 
-/* Restores the footprint's ARP settings, except those that an operator has changed meanwhile. */
-MUST_CHECK int leftover_restore_arp(const struct footprint *footprint, struct err_info *err);
+/* Restores a footprint's ARP settings, except those that an operator has changed meanwhile. */
+MUST_CHECK int leftover_restore_arp(const struct guard_arp *arps, size_t count,
+                                    struct err_info *err);
 
 #endif

@@ -43,6 +43,15 @@ bool link_survey_has_gateway(const struct link_survey *survey)
     return survey->has_gateway_mac && survey->gateway_missed <= MISSED_MAX;
 }
 
+bool link_survey_covers(const struct link_survey *survey, const struct machine *machine,
+                        const struct addr *address)
+{
+    uint8_t prefix = 0;
+    const struct netlink_link *around = machine_link_around(machine, address, &prefix);
+    return around != NULL && around->link.ifindex == survey->ifindex &&
+           address->sa.sa_family == survey->source.sa.sa_family;
+}
+
 static void restart_silence(struct link_survey *survey)
 {
     for (size_t i = 0; i < survey->host_count; i++) {

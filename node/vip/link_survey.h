@@ -48,6 +48,10 @@ const struct link_host *link_survey_host(struct link_survey *survey, const struc
                                          uint64_t member);
 void link_survey_send(struct link_survey *survey, const struct machine *machine);
 
+/* Whether the address is on the link, and of the family of `source`. */
+bool link_survey_covers(const struct link_survey *survey, const struct machine *machine,
+                        const struct addr *address);
+
 bool link_survey_has_gateway(const struct link_survey *survey);
 
 #endif

@@ -7,7 +7,9 @@
 #include "node/base/match_budget.h"
 #include "node/base/mem.h"
 
+#include <stdlib.h>
 #include <string.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 
 /* ---- reading ---- */
@@ -204,6 +206,22 @@ const struct netlink_address *machine_static(const struct machine *machine,
         }
     }
     return NULL;
+}
+
+bool machine_marks_addresses(void)
+{
+    struct utsname system = {0};
+    char *rest = NULL;
+    (void)uname(&system); /* cannot fail */
+    long major = strtol(system.release, &rest, 10);
+    return major > 5 || (major == 5 && *rest == '.' && strtol(rest + 1, NULL, 10) >= 18);
+}
+
+bool machine_is_foreign(const struct machine *machine, const struct addr *address)
+{
+    const struct netlink_address *own = machine_static(machine, address);
+    return own != NULL && (own->prefix < (address->sa.sa_family == AF_INET ? 32 : 128) ||
+                           machine_marks_addresses());
 }
 
 bool machine_is_broadcast(const struct machine *machine, const struct addr *address)

@@ -67,6 +67,12 @@ bool machine_source(const struct machine *machine, int ifindex, const struct add
 const struct netlink_address *machine_static(const struct machine *machine,
                                              const struct addr *address);
 
+/* Whether the kernel keeps the mark of our addresses, which Linux does from 5.18 on. */
+bool machine_marks_addresses(void);
+
+/* Whether an administrator gave the machine this address. Without marks, a host address is ours. */
+bool machine_is_foreign(const struct machine *machine, const struct addr *address);
+
 /* True for the first and the last address of an IPv4 subnet of the machine. */
 bool machine_is_broadcast(const struct machine *machine, const struct addr *address);
 

@@ -180,7 +180,7 @@ static int poll_fd(const struct vip_net *net, int fd, uint32_t event, struct err
 
 static int start_guard(struct vip_net *net, struct err_info *err)
 {
-    int rc = guard_link_start(&net->guard, net->guard_program, net->fence_ms, err);
+    int rc = guard_link_start(&net->guard, net->guard_program, net->fence_ms, net->node, err);
     if (rc == RC_OK) {
         rc = poll_fd(net, net->guard.fd, EVENT_GUARD, err);
     }
@@ -293,6 +293,8 @@ int vip_net_open(const struct vip_net_config *config, struct vip_net **ret_net,
     net->ctx = config->ctx;
     net->with_guard = !config->no_guard;
     net->guard_program = config->guard_program;
+    net->node = config->node != 0 ? config->node : getpid();
+    net->policy = config->policy;
     net->fence_ms = config->fence_ms != 0 ? config->fence_ms : VIP_FENCE_MS;
     net->guard.fd = -1;
     net->machine.watch_fd = net->machine.netlink.fd = -1;

@@ -16,6 +16,7 @@
 #include "node/base/addr.h"
 #include "node/base/defs.h"
 #include "node/base/errors.h"
+#include "node/vip/address_policy.h"
 
 enum {
     VIP_MAC_LEN = 6,
@@ -102,6 +103,8 @@ struct vip_net_config {
     const char *guard_program;
     bool no_guard;     /* tests: nothing removes addresses when this process is killed */
     uint32_t fence_ms; /* 0: VIP_FENCE_MS */
+    pid_t node;        /* the process that has the clients' connections; 0: this one */
+    struct address_policy policy;
 };
 
 /*
@@ -132,6 +135,13 @@ uint64_t vip_net_due(const struct vip_net *net);
 void vip_net_run(struct vip_net *net, uint64_t now_ms);
 
 /* ---- holding addresses ---- */
+
+/*
+ * Every address, local route and kernel rule passes this check before it is added. RC_AUTH: the
+ * policy forbids it. RC_EXISTS: an administrator gave this machine the address.
+ */
+MUST_CHECK int vip_net_permits(struct vip_net *net, const struct addr *address, int ifindex,
+                               struct err_info *err);
 
 /*
  * Make the address ours: the guard is told first, then the address is added to the link (/32 or

@@ -246,6 +246,36 @@ static int unquiet(struct vip_net *net, struct vip_held *held, struct err_info *
 
 /* ---- hold and drop ---- */
 
+static bool is_foreign(struct vip_net *net, const struct addr *address)
+{
+    return machine_refresh(&net->machine, NULL) == RC_OK &&
+           machine_is_foreign(&net->machine, address);
+}
+
+static int refuse_static(const struct vip_net *net, const struct netlink_address *own,
+                         struct err_info *err)
+{
+    const struct netlink_link *where = machine_link(&net->machine, own->ifindex);
+    return err_set(err, RC_EXISTS, "it is a static address of this machine, /%u on %s", own->prefix,
+                   where != NULL ? where->link.name : "a link");
+}
+
+int vip_net_permits(struct vip_net *net, const struct addr *address, int ifindex,
+                    struct err_info *err)
+{
+    if (machine_refresh(&net->machine, err) != RC_OK) {
+        return RC_IO;
+    }
+    if (machine_is_foreign(&net->machine, address)) {
+        return refuse_static(net, machine_static(&net->machine, address), err);
+    }
+    const struct netlink_link *link = machine_link(&net->machine, ifindex);
+    int rc = address_policy_check(&net->policy, address, err);
+    return rc != RC_OK ? rc
+                       : address_policy_check_interface(&net->policy,
+                                                        link != NULL ? link->link.name : "", err);
+}
+
 /* Not held yet: is there such a link, and is the address not somebody's own? */
 static int may_hold(struct vip_net *net, const struct addr *address, int ifindex,
                     struct err_info *err)
@@ -265,11 +295,9 @@ static int may_hold(struct vip_net *net, const struct addr *address, int ifindex
     }
     const struct netlink_address *own = machine_static(&net->machine, address);
     if (own != NULL && !anycast_holds(net, address, own->ifindex)) {
-        const struct netlink_link *where = machine_link(&net->machine, own->ifindex);
-        return err_set(err, RC_EXISTS, "it is a static address of this machine, /%u on %s",
-                       own->prefix, where != NULL ? where->link.name : "a link");
+        return refuse_static(net, own, err);
     }
-    return RC_OK;
+    return vip_net_permits(net, address, ifindex, err);
 }
 
 /* On its link again: a quiet one moves back, another is looked after. */
@@ -298,7 +326,8 @@ int vip_net_hold(struct vip_net *net, const struct addr *address, int ifindex, u
     struct err_info ignored;
     int rc;
     if (held != NULL) {
-        rc = hold_again(net, held, ifindex, err);
+        rc = vip_net_permits(net, address, ifindex, err);
+        rc = rc != RC_OK ? rc : hold_again(net, held, ifindex, err);
     } else {
         rc = may_hold(net, address, ifindex, err);
         if (rc == RC_OK) {
@@ -330,7 +359,8 @@ void vip_net_disown(struct vip_net *net)
 
 void vip_net_adopt(struct vip_net *net, const struct addr *address, int ifindex, uint64_t now_ms)
 {
-    if (net->held_count < VIP_HELD_MAX && !vip_net_holds(net, address)) {
+    if (net->held_count < VIP_HELD_MAX && !vip_net_holds(net, address) &&
+        !is_foreign(net, address)) {
         net->held[net->held_count++] = (struct vip_held){
             .address = *address, .ifindex = ifindex, .probe_ms = now_ms + VIP_WATCH_MS};
     }
@@ -386,7 +416,8 @@ void vip_net_adopt_quiet(struct vip_net *net, const struct addr *address,
                          const struct vip_quiet_link *link)
 {
     const struct netlink_link *lo = loopback(net, NULL);
-    if (lo == NULL || net->held_count == VIP_HELD_MAX) {
+    if (lo == NULL || net->held_count == VIP_HELD_MAX || vip_net_holds(net, address) ||
+        machine_is_foreign(&net->machine, address)) {
         return;
     }
     struct vip_held *held = &net->held[net->held_count++];

@@ -118,6 +118,8 @@ struct vip_net {
     int lent[4]; /* the descriptors that the current guard has */
     size_t lent_count;
     const char *guard_program; /* borrowed from the configuration for good */
+    pid_t node;
+    struct address_policy policy;
     uint32_t fence_ms;
     uint64_t alive_ms;       /* when the guard was last told */
     uint64_t guard_retry_ms; /* no start before */

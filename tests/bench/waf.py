@@ -20,7 +20,8 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
 from support.origin import Nginx  # noqa: E402
-from support.waf_program import HEADERS, ModSecurityNginx, descendants, protected_node  # noqa: E402
+from support.process_tree import descendants  # noqa: E402
+from support.waf_program import HEADERS, ModSecurityNginx, protected_node  # noqa: E402
 
 WORDS = "some ordinary words here"
 # Name, body, requests per client and round, and clients.

@@ -76,12 +76,6 @@ def arp_settings(node):
     return node.lab.run(node.ns, ["cat", *paths]).split()
 
 
-def children(pid, name):
-    found = [child for task in pathlib.Path(f"/proc/{pid}/task").iterdir()
-             for child in (task / "children").read_text().split()]
-    return [int(child) for child in found if pathlib.Path(f"/proc/{child}/comm").read_text().strip() == name]
-
-
 def is_running(pid):
     try:
         return pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"

@@ -26,7 +26,7 @@ LEVEL = {
     "node/net": 2,
     "store": 3, "gossip/net": 3, "node/proxy": 3, "node/health": 3, "node/vip": 3, "admin/import": 3,
     "node/waf": 3,
-    "admin/server": 4, "admin/kube": 4,
+    "admin/server": 4, "admin/kube": 4, "node/keeper": 4,
     "node/control": 5,
     "node/app": 6, "admin/cli": 6,
 }
@@ -70,6 +70,7 @@ ALLOWED = {
     "node/proxy": {"node/base", "proto", "node/auth", "node/http", "node/tls", "node/net"},
     "node/health": {"node/base", "node/http", "node/net", "node/tls"},
     "node/vip": {"node/base", "node/tls"},
+    "node/keeper": {"node/base", "node/tls", "node/net", "node/vip"},
     "node/waf": {"node/base", "proto", "node/http", "node/net"},
     "admin/server": {"node/base", "proto", "node/http", "node/tls", "node/net"},
     # The last three are for what is done without a node: restoring a backup, and exporting from one.

@@ -55,15 +55,6 @@ def read_verdict(data):
     return Verdict({1: 200, 2: dict(fields).get(16)}[dict(fields)[8]], [value for tag, value in fields if tag == 24])
 
 
-def descendants(pid):
-    try:
-        children = [int(child) for task in Path(f"/proc/{pid}/task").iterdir()
-                    for child in (task / "children").read_text().split()]
-    except OSError:
-        return []
-    return [found for child in children for found in (child, *descendants(child))]
-
-
 class SkeinWaf:
     def __init__(self, folder, *args, host="127.0.0.1"):
         self.port = free_port()

@@ -1,14 +1,14 @@
 /*
- * Adds and removes one TXT value with the program of the node setting acme.dnsCommand. The program
- * gets the arguments of lego's `exec` provider.
+ * Adds and removes one TXT value with the program of the node setting acme.dnsCommand. The keeper
+ * runs it.
  */
 #include "node/base/log.h"
-#include "node/base/mem.h"
 #include "node/control/acme/dns01.h"
 #include "node/control/config/settings.h"
-#include "node/vip/command.h"
+#include "node/keeper/link/keeper_run.h"
 
 #include <poll.h>
+#include <stdio.h>
 
 enum { POLL_MS = 20 };
 
@@ -17,29 +17,20 @@ enum { POLL_MS = 20 };
 static atomic_flag is_running = ATOMIC_FLAG_INIT;
 
 static void run_program(const struct acme_session *session, const struct txt_update *update,
-                        const char *provider, struct program_run *run)
+                        const char *provider, struct keeper_run *run)
 {
-    char *name = mem_printf("%s.", update->name);
-    char *zone = mem_printf("SKEIN_ACME_ZONE=%s", update->zone);
-    char *selector = mem_printf("SKEIN_ACME_PROVIDER=%s", provider);
-    const struct program_call call = {
-        .words = session->node_settings->acme_dns_command.items,
-        .word_count = session->node_settings->acme_dns_command.count,
-        .timeout_ms = session->node_settings->acme_dns_command_timeout_ms,
-        .arguments =
-            (const char *const[]){update->adds ? "present" : "cleanup", name, update->value, NULL},
-        .variables = (const char *const[]){zone, selector, NULL},
-    };
-    program_start(run, &call);
-    while (!program_poll(run)) {
+    struct keeper_request request = {.type = KEEPER_DNS_COMMAND, .dns_update.adds = update->adds};
+    (void)snprintf(request.dns_update.name, KEEPER_TEXT_MAX, "%s", update->name);
+    (void)snprintf(request.dns_update.zone, KEEPER_TEXT_MAX, "%s", update->zone);
+    (void)snprintf(request.dns_update.value, KEEPER_TEXT_MAX, "%s", update->value);
+    (void)snprintf(request.dns_update.provider, KEEPER_TEXT_MAX, "%s", provider);
+    keeper_run_start(run, &request, session->node_settings->acme_dns_command_timeout_ms);
+    while (!keeper_run_poll(run)) {
         if (session->cancelled) {
-            program_cancel(run);
+            keeper_run_close(run);
         }
         (void)poll(NULL, 0, POLL_MS);
     }
-    mem_free(name);
-    mem_free(zone);
-    mem_free(selector);
 }
 
 int dns01_run_command(const struct acme_session *session, const struct txt_update *update,
@@ -59,7 +50,7 @@ int dns01_run_command(const struct acme_session *session, const struct txt_updat
         }
         (void)poll(NULL, 0, POLL_MS);
     }
-    struct program_run run;
+    struct keeper_run run;
     run_program(session, update, provider, &run);
     atomic_flag_clear(&is_running);
     if (run.result.outcome != PROGRAM_FAILED) {

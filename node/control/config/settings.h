@@ -14,6 +14,7 @@
 #include "node/base/log.h"
 #include "node/base/reference.h"
 #include "node/net/outbound_proxy.h"
+#include "node/vip/address_policy.h"
 
 enum {
     SETTINGS_LIST_MAX = 64,          /* elements of a list */
@@ -65,6 +66,8 @@ struct settings {
 
     struct text_list vip_command; /* a program and its arguments; empty: none */
     uint32_t vip_command_timeout_ms;
+    struct text_list vip_networks; /* empty: all are permitted */
+    struct text_list vip_interfaces;
     struct text_list acme_dns_command; /* likewise */
     uint32_t acme_dns_command_timeout_ms;
 
@@ -115,7 +118,8 @@ struct settings_resolved {
     struct addr admin_listen;  /* unset: none */
     bool admin_tls;            /* admin_listen speaks TLS */
     bool admin_tls_shared;
-    struct addr monitoring_listen;  /* unset: none */
+    struct addr monitoring_listen; /* unset: none */
+    struct cidr vip_networks[SETTINGS_LIST_MAX];
     struct outbound_proxy outbound; /* borrows from the settings */
     enum log_level log_level;
     bool log_json;
@@ -137,6 +141,10 @@ MUST_CHECK int settings_resolve(const struct settings *settings,
 /* The source address of packets to the peer, or of the default route if the peer is unset, with the
  * peer's port. No packet is sent. False: there is no route. */
 bool settings_detect_address(const struct addr *peer, struct addr *ret_addr);
+
+/* Borrows from both arguments. */
+struct address_policy settings_address_policy(const struct settings *settings,
+                                              const struct settings_resolved *resolved);
 
 void settings_deinit(struct settings *settings);
 

@@ -12,6 +12,7 @@
 #include "node/base/mem.h"
 
 #include <errno.h>
+#include <net/if.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -148,6 +149,34 @@ static int check_commands(const struct settings *settings, struct err_info *err)
     return rc != RC_OK ? rc
                        : check_command("acme.dnsCommand", &settings->acme_dns_command,
                                        settings->acme_dns_command_timeout_ms, err);
+}
+
+static int resolve_address_policy(const struct settings *settings,
+                                  struct settings_resolved *resolved, struct err_info *err)
+{
+    for (size_t i = 0; i < settings->vip_networks.count; i++) {
+        if (cidr_parse(settings->vip_networks.items[i], &resolved->vip_networks[i], err) != RC_OK) {
+            return err_prefix(err, RC_INVALID, "virtualAddresses.networks");
+        }
+    }
+    for (size_t i = 0; i < settings->vip_interfaces.count; i++) {
+        const char *name = settings->vip_interfaces.items[i];
+        size_t len = strlen(name);
+        if (len == 0 || len >= IF_NAMESIZE || strcspn(name, "/:* \t") != len) {
+            return err_set(err, RC_INVALID,
+                           "virtualAddresses.interfaces: \"%.40s\" is not the name of an "
+                           "interface, such as eth0",
+                           name);
+        }
+    }
+    return RC_OK;
+}
+
+struct address_policy settings_address_policy(const struct settings *settings,
+                                              const struct settings_resolved *resolved)
+{
+    return (struct address_policy){resolved->vip_networks, settings->vip_networks.count,
+                                   settings->vip_interfaces.items, settings->vip_interfaces.count};
 }
 
 static int resolve_log(const struct settings *settings, struct settings_resolved *resolved,
@@ -357,6 +386,7 @@ int settings_resolve(const struct settings *settings, struct settings_resolved *
     rc = rc != RC_OK ? rc : check_placement(settings, err);
     rc = rc != RC_OK ? rc : check_profile(settings, err);
     rc = rc != RC_OK ? rc : check_commands(settings, err);
+    rc = rc != RC_OK ? rc : resolve_address_policy(settings, &resolved, err);
     rc = rc != RC_OK ? rc : resolve_log(settings, &resolved, err);
     for (size_t i = 0; rc == RC_OK && i < settings->listen_http.count; i++) {
         rc = parse_one("listen.http", settings->listen_http.items[i], &resolved.http[i], err);

@@ -94,6 +94,12 @@ const struct setting settings_table[] = {
      "list of the path and its arguments. The node appends the event, name, address and term."},
     {"virtualAddresses.commandTimeout", SETTING_DURATION, FIELD(vip_command_timeout_ms), "30s",
      NULL, "How long that program may run before it is killed and retried, from 100ms to 10m."},
+    {"virtualAddresses.networks", SETTING_LIST, FIELD(vip_networks), "", NULL,
+     "Networks (CIDRs) from which this node may take virtual addresses. The keeper enforces the "
+     "list, also against a compromised node. Default: any."},
+    {"virtualAddresses.interfaces", SETTING_LIST, FIELD(vip_interfaces), "", NULL,
+     "Interfaces on which this node may take virtual addresses, with `lo` for mode Anycast. The "
+     "keeper enforces the list. Default: any."},
     {"acme.dnsCommand", SETTING_LIST, FIELD(acme_dns_command), "", NULL,
      "Program that writes the TXT records of DNS-01 providers with `command: true`: an absolute "
      "path, or a list of the path and its arguments. The node appends `present` or `cleanup`, the "

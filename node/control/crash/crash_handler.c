@@ -148,8 +148,12 @@ void crash_handler_install(const char *data_dir)
     void *frame;
     (void)backtrace(&frame, 1); /* the first call loads libgcc, which a handler cannot do */
     (void)time_wall_ms();       /* the first call reads the environment */
-    handler.pid = getpid();
     handler.id = rng_secret_u64() | 1;
+    if (handler.pid != 0) { /* a former clone runs the node a second time */
+        make_path(handler.id, handler.path);
+        return;
+    }
+    handler.pid = getpid();
     handler.spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     (void)snprintf(handler.folder, sizeof(handler.folder), "%s/" CRASH_FOLDER, data_dir);
     make_path(handler.id, handler.path);

@@ -8,6 +8,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/control/failover/vips_int.h"
+#include "node/keeper/link/keeper_link.h"
 #include "node/vip/leftover.h"
 
 #include <jansson.h>
@@ -18,6 +19,8 @@ struct leftovers {
     struct control *control;
     char *path;
     bool has_searched;
+    bool has_cleaned; /* the first pass over the candidates has ended */
+    bool has_changed_arp;
     struct footprint recorded;   /* the file's content, or what is to be written next */
     struct footprint candidates; /* marked addresses that nothing has named yet */
 
@@ -155,23 +158,42 @@ static bool has_object(const struct vips_set *set, const struct addr *address)
     return false;
 }
 
-/* Returns whether it was an IPv4 address on `lo`, for which the ARP settings were changed. */
-static bool remove_one(const struct addr *address)
+/* Returns false if the keeper has not responded. The ARP settings were changed for an IPv4 address
+ * on `lo`. */
+static bool remove_one(const struct addr *address, bool *has_changed_arp)
 {
     char ip[ADDR_TEXT_MAX];
-    struct err_info err = {0};
-    bool was_on_loopback = false;
-    int rc = leftover_remove(address, &was_on_loopback, &err);
+    const struct keeper_request request = {.type = KEEPER_REMOVE_LEFTOVER, .address = *address};
+    struct keeper_response response;
+    int rc = keeper_call(&request, -1, &response);
     if (rc == RC_OK) {
         log_warn("leftover virtual address removed", "address=%s", addr_format_ip(address, ip));
-    } else if (rc != RC_NOT_FOUND) {
+        *has_changed_arp |= response.was_on_loopback && address->sa.sa_family == AF_INET;
+    } else if (rc != RC_NOT_FOUND && rc != RC_CLOSED && rc != RC_TIMEOUT) {
         log_error("cannot remove a leftover virtual address", "address=%s reason=\"%s\"",
-                  addr_format_ip(address, ip), err.text);
+                  addr_format_ip(address, ip), response.err.text);
     }
-    return rc == RC_OK && was_on_loopback && address->sa.sa_family == AF_INET;
+    return rc != RC_CLOSED && rc != RC_TIMEOUT;
 }
 
-void leftovers_remove(struct leftovers *leftovers, const struct vips_set *set,
+static void restore_arp(const struct footprint *footprint)
+{
+    struct keeper_request request = {.type = KEEPER_RESTORE_ARP,
+                                     .arps.count = footprint->arp_count};
+    struct keeper_response response;
+    memcpy(request.arps.list, footprint->arps, sizeof(footprint->arps));
+    if (keeper_call(&request, -1, &response) != RC_OK) {
+        log_error("cannot restore the ARP settings", "reason=\"%s\"", response.err.text);
+    }
+}
+
+void leftovers_search_again(struct leftovers *leftovers)
+{
+    leftovers->has_searched = leftovers->has_cleaned = leftovers->has_changed_arp = false;
+    footprint_deinit(&leftovers->candidates);
+}
+
+bool leftovers_remove(struct leftovers *leftovers, const struct vips_set *set,
                       const struct beat_legacy *legacy)
 {
     struct footprint *candidates = &leftovers->candidates;
@@ -180,32 +202,34 @@ void leftovers_remove(struct leftovers *leftovers, const struct vips_set *set,
     /* An isolated node is a copy, and its original may run on the same machine. */
     if (leftovers->control->settings->isolated || leftovers->control->is_successor ||
         (is_first && set->count == 0 && leftovers->recorded.address_count == 0)) {
-        return;
+        return true;
     }
     /* A second search would also find the addresses of this process. */
     leftovers->has_searched = true;
     if (is_first && leftover_find(candidates, &err) != RC_OK) {
         log_error("cannot search for leftover virtual addresses", "reason=\"%s\"", err.text);
     }
-    bool has_changed_arp = false;
     for (size_t i = candidates->address_count; i-- > 0;) {
         const struct addr *address = &candidates->addresses[i];
         if (legacy == NULL || !is_handed_over(legacy, address)) {
             if (!has_object(set, address) && !footprint_has(&leftovers->recorded, address)) {
                 continue;
             }
-            has_changed_arp |= remove_one(address);
+            if (!remove_one(address, &leftovers->has_changed_arp)) {
+                return false;
+            }
         }
         candidates->addresses[i] = candidates->addresses[--candidates->address_count];
     }
-    /* The leftover proves that the recorded settings are not from before a reboot. */
-    if (is_first && has_changed_arp && legacy == NULL &&
-        leftover_restore_arp(&leftovers->recorded, &err) != RC_OK) {
-        log_error("cannot restore the ARP settings", "reason=\"%s\"", err.text);
-    }
-    if (is_first && legacy == NULL) {
+    if (!leftovers->has_cleaned && legacy == NULL) {
+        /* The leftover proves that the recorded settings are not from before a reboot. */
+        if (leftovers->has_changed_arp) {
+            restore_arp(&leftovers->recorded);
+        }
         leftovers_record(leftovers, &(struct footprint){0});
     }
+    leftovers->has_cleaned = true;
+    return true;
 }
 
 /* ---- life ---- */

@@ -9,6 +9,8 @@
 #ifndef SKEIN_NODE_CONTROL_FAILOVER_LEFTOVERS_H
 #define SKEIN_NODE_CONTROL_FAILOVER_LEFTOVERS_H
 
+#include <stdbool.h>
+
 struct beat_legacy;
 struct control;
 struct footprint;
@@ -18,8 +20,12 @@ struct leftovers *leftovers_new(struct control *control);
 /* Call it after the loop has ended. */
 void leftovers_free(struct leftovers *leftovers);
 
-/* Call it before the heartbeat thread learns of a new set. `legacy` may be NULL. */
-void leftovers_remove(struct leftovers *leftovers, const struct vips_set *set,
+/* Call it after the heartbeat thread was lost, and before another one gets a world. */
+void leftovers_search_again(struct leftovers *leftovers);
+
+/* Call it before the heartbeat thread learns of a new set. `legacy` may be NULL. Returns false if
+ * the keeper has not responded, so that the call must be repeated. */
+bool leftovers_remove(struct leftovers *leftovers, const struct vips_set *set,
                       const struct beat_legacy *legacy);
 
 /* Writes the file in the background if the footprint has changed. */

@@ -1,5 +1,6 @@
 /*
  * Each round surveys the members that are down and the addresses without a holder on every link.
+ * The keeper runs the surveys. A round works on copies, and tells it which hosts to probe next.
  */
 #include "node/control/failover/recovery.h"
 
@@ -8,7 +9,7 @@
 #include "node/base/mem.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/failover/vips_int.h"
-#include "node/vip/link_survey.h"
+#include "node/keeper/link/keeper_link.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -52,7 +53,7 @@ void recovery_free(struct recovery *recovery)
         return;
     }
     for (size_t i = 0; i < recovery->link_count; i++) {
-        link_survey_free(recovery->links[i]);
+        mem_free(recovery->links[i]);
     }
     machine_close(&recovery->machine);
     mem_free(recovery);
@@ -84,24 +85,48 @@ static struct link_survey *find_link(const struct recovery *recovery, int ifinde
     return NULL;
 }
 
-static void follow_links(struct recovery *recovery, const struct vips *vips)
+/* Returns false if the keeper gives no evidence in this round. */
+static bool read_links(struct recovery *recovery, const struct vips *vips, uint64_t now_ms)
 {
-    for (size_t i = recovery->link_count; i-- > 0;) {
-        bool is_used = false;
-        for (size_t k = 0; k < vips->set.count && !is_used; k++) {
-            is_used = vips->set.entries[k].ifindex == recovery->links[i]->ifindex;
-        }
-        if (!is_used) {
-            link_survey_free(recovery->links[i]);
-            recovery->links[i] = recovery->links[--recovery->link_count];
-        }
+    int refused = 0;
+    while (recovery->link_count > 0) {
+        mem_free(recovery->links[--recovery->link_count]);
     }
     for (size_t i = 0; i < vips->set.count && recovery->link_count < LINKS_MAX; i++) {
         int ifindex = vips->set.entries[i].ifindex;
-        if (ifindex != 0 && find_link(recovery, ifindex) == NULL) {
-            recovery->links[recovery->link_count] = link_survey_new(ifindex, vips->self);
-            recovery->link_count += recovery->links[recovery->link_count] != NULL;
+        if (ifindex == 0 || ifindex == refused || find_link(recovery, ifindex) != NULL) {
+            continue;
         }
+        const struct keeper_request request = {.type = KEEPER_SURVEY_READ,
+                                               .survey = {ifindex, vips->self, now_ms}};
+        struct keeper_response response;
+        int rc = keeper_call(&request, -1, &response);
+        if (rc == RC_OK) {
+            recovery->links[recovery->link_count++] =
+                mem_dup(&response.survey, sizeof(response.survey));
+        } else if (rc == RC_NOT_FOUND) {
+            refused = ifindex;
+        } else {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void probe_link(const struct link_survey *link)
+{
+    struct keeper_request request = {.type = KEEPER_SURVEY_SEND,
+                                     .survey_hosts.ifindex = link->ifindex};
+    struct keeper_survey_hosts *hosts = &request.survey_hosts;
+    struct keeper_response response;
+    for (size_t i = 0; i < link->host_count; i++) {
+        if (link->hosts[i].is_wanted) {
+            hosts->list[hosts->count].address = link->hosts[i].address;
+            hosts->list[hosts->count++].member = link->hosts[i].member;
+        }
+    }
+    if (keeper_call(&request, -1, &response) != RC_OK) {
+        log_debug("cannot probe the members that are down", "retry_ms=%d", ROUND_MS);
     }
 }
 
@@ -123,20 +148,11 @@ static void publish_addresses(const struct recovery_round *round, struct gossip_
     }
 }
 
-static bool is_on_link(const struct recovery *recovery, const struct link_survey *link,
-                       const struct addr *address)
-{
-    uint8_t prefix = 0;
-    const struct netlink_link *around = machine_link_around(&recovery->machine, address, &prefix);
-    return around != NULL && around->link.ifindex == link->ifindex &&
-           address->sa.sa_family == link->source.sa.sa_family;
-}
-
 static bool find_address(const struct recovery_round *round, const struct link_survey *link,
                          const struct gossip_member *member, struct addr *ret_address)
 {
     *ret_address = member->addr;
-    bool is_found = is_on_link(round->recovery, link, ret_address);
+    bool is_found = link_survey_covers(link, &round->recovery->machine, ret_address);
     for (size_t i = 0; i < LINKS_MAX && !is_found; i++) {
         char text[ADDR_TEXT_MAX] = "";
         uint8_t key = (uint8_t)i;
@@ -146,7 +162,7 @@ static bool find_address(const struct recovery_round *round, const struct link_s
             len < sizeof(text)) {
             memcpy(text, value, len);
             is_found = addr_parse(text, ret_address, NULL) == RC_OK &&
-                       is_on_link(round->recovery, link, ret_address);
+                       link_survey_covers(link, &round->recovery->machine, ret_address);
         }
     }
     if (is_found) {
@@ -374,14 +390,11 @@ void recovery_run(struct vips *vips, uint64_t after_ms, struct gossip_now now)
         .silence_ms = MAX(after_ms, (uint64_t)SILENCE_MIN_MS),
     };
     machine_read(&recovery->machine, on_machine_change, NULL);
-    if (machine_refresh(&recovery->machine, NULL) != RC_OK) {
+    if (machine_refresh(&recovery->machine, NULL) != RC_OK ||
+        !read_links(recovery, vips, now.mono_ms)) {
         return;
     }
     recovery->obstacle[0] = '\0';
-    follow_links(recovery, vips);
-    for (size_t i = 0; i < recovery->link_count; i++) {
-        link_survey_read(recovery->links[i], &recovery->machine, now.mono_ms);
-    }
     publish_addresses(&round, now);
     follow_side(&round, recovery->link_count > 0 && survey_members(&round, after_ms, now));
     if (gossip_fact_set(round.core, FACT_VIP, &doubts_key, 1, round.doubts, strlen(round.doubts),
@@ -389,7 +402,7 @@ void recovery_run(struct vips *vips, uint64_t after_ms, struct gossip_now now)
         log_debug("cannot publish which members may be cut off", "retry_ms=%d", ROUND_MS);
     }
     for (size_t i = 0; i < recovery->link_count; i++) {
-        link_survey_send(recovery->links[i], &recovery->machine);
+        probe_link(recovery->links[i]);
     }
 }
 

@@ -1,16 +1,17 @@
 /*
- * Tries the nf_tables rules in the thread pool, for each IP family in use, until they work once.
+ * Has the keeper try the nf_tables rules, for each IP family in use, until they work once.
  */
 #include "node/control/failover/rule_support.h"
 
+#include "node/base/fd_message.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/vip/rule_trial.h"
+#include "node/keeper/link/keeper_link.h"
 
 #include <stdio.h>
 
-enum { RETRY_MIN_MS = 2000, RETRY_MAX_MS = 300000 };
+enum { RETRY_MIN_MS = 2000, RETRY_MAX_MS = 300000, TRIAL_MS = 60000 };
 
 struct family_support {
     uint64_t due_ms;   /* of the next trial; UINT64_MAX after a success */
@@ -26,7 +27,6 @@ struct rule_support {
     /* The thread pool owns these while is_running. */
     uv_work_t work;
     sa_family_t family;
-    struct steers steers;
     int rc;
     struct err_info error;
 };
@@ -44,7 +44,13 @@ static bool needs_rules(const struct vip_entry *entry)
 static void run_trial(uv_work_t *work)
 {
     struct rule_support *support = work->data;
-    support->rc = rule_trial_run(&support->steers, support->family, &support->error);
+    const struct keeper_request request = {.type = KEEPER_RULE_TRIAL,
+                                           .address.sa.sa_family = support->family};
+    struct keeper_response response;
+    int fd = keeper_send_mt(&request, NULL, 0, &response.err);
+    support->rc = fd >= 0 ? keeper_receive_mt(fd, TRIAL_MS, &response) : RC_CLOSED;
+    support->error = response.err;
+    fds_close(&fd, 1);
 }
 
 static void on_trial_done(uv_work_t *work, int status UNUSED)
@@ -53,6 +59,9 @@ static void on_trial_done(uv_work_t *work, int status UNUSED)
     struct family_support *family = of_family(support, support->family);
     const char *name = support->family == AF_INET ? "IPv4" : "IPv6";
     support->is_running = false;
+    if (support->rc == RC_CLOSED) {
+        return; /* that says nothing about the kernel; the next build of the set tries again */
+    }
     support->control->vips->facts_changed = support->control->vips->world_changed = true;
     if (support->rc == RC_OK) {
         log_info("the kernel can pass connections between nodes", "family=%s", name);
@@ -118,6 +127,5 @@ struct rule_support *rule_support_new(struct control *control)
 
 void rule_support_free(struct rule_support *support)
 {
-    steer_end_all(&support->steers);
     mem_free(support);
 }

@@ -1,9 +1,9 @@
 /*
  * Virtual addresses between objects, facts and the beat thread: life and turns. See the header.
  *
- * Invariants: the thread starts with the first object, once, and ends with the node; a world is
- * posted at most twenty times a second, and once a second when nothing changed; what the thread
- * decided is only read here.
+ * Invariants: the thread starts with the first object, and ends with the node or its keeper; a
+ * world is posted at most twenty times a second, and once a second when nothing changed; what the
+ * thread decided is only read here.
  */
 #include "node/control/failover/vips.h"
 
@@ -18,6 +18,7 @@
 #include "node/control/failover/vips_int.h"
 #include "node/control/module/module.h"
 #include "node/control/status/status.h"
+#include "node/keeper/link/keeper_link.h"
 #include "node/vip/address_use.h"
 #include "proto/selector.h"
 
@@ -32,6 +33,7 @@ enum {
     WORLD_IDLE_MS = 1000,
     LINKS_MS = 5000, /* links and subnets of this machine are looked at again */
     THREAD_AGAIN_MS = 10000,
+    THREAD_SILENT_MS = 3000,
     MOVE_WAIT_MS = 3000,
     USE_MS = 1000,   /* between queries for the connections of an address */
     USE_SHARE = 200, /* as SHARE */
@@ -41,7 +43,7 @@ enum {
 static void on_wake(uv_async_t *handle)
 {
     struct vips *vips = handle->data;
-    struct beat_report *report = vips->thread != NULL ? beat_thread_take_mt(vips->thread) : NULL;
+    struct beat_report *report = vips->thread != NULL ? beat_link_take(vips->thread) : NULL;
     if (report != NULL) {
         leftovers_record(vips->leftovers, &report->footprint);
         vips_take_report(vips, report);
@@ -103,7 +105,7 @@ static void vips_use_keys(void *self, const struct key_ring *ring)
     beat_keys_free(vips->keys);
     vips->keys = beat_keys_new(ring);
     if (vips->thread != NULL) {
-        beat_thread_keys_mt(vips->thread, vips->keys);
+        beat_link_keys(vips->thread, vips->keys);
     }
 }
 
@@ -117,10 +119,9 @@ static void end_move(struct vips *vips, struct vips_move *move, int rc, const ch
 static void vips_stop(void *self)
 {
     struct vips *vips = self;
-    if (vips->thread != NULL) {
-        beat_thread_stop(vips->thread);
-        vips->thread = NULL;
-    } else if (vips->fd >= 0) {
+    beat_link_stop(vips->thread);
+    vips->thread = NULL;
+    if (vips->fd >= 0) {
         (void)close(vips->fd);
     }
     while (vips->moves != NULL) {
@@ -173,40 +174,58 @@ void vips_attach(struct vips *vips, uint16_t port, const struct open_sockets *so
     vips->port = port;
 }
 
+/* The guard has removed the addresses, unless it died too. The next thread begins as after a start
+ * of the node. */
+static void lose_thread(struct vips *vips, const char *reason)
+{
+    beat_link_stop(vips->thread);
+    vips->thread = NULL;
+    if (vips->legacy != NULL) {
+        steer_end_all(&vips->legacy->steers);
+    }
+    beat_legacy_free(vips->legacy);
+    vips->legacy = NULL;
+    (void)snprintf(vips->cannot, sizeof(vips->cannot), "%s", reason);
+    log_error("virtual addresses cannot be served by this node", "reason=\"%s\"", reason);
+    vips_forget_reports(vips);
+    leftovers_search_again(vips->leftovers);
+}
+
 static void start_thread(struct vips *vips)
 {
     struct err_info err = {0};
     uint64_t now_ms = time_mono_ms();
-    if (vips->thread_tried_ms != 0 && now_ms - vips->thread_tried_ms < THREAD_AGAIN_MS) {
+    uint64_t replacements = keeper_status().replacements;
+    if (vips->thread_tried_ms != 0 && now_ms - vips->thread_tried_ms < THREAD_AGAIN_MS &&
+        replacements == vips->keeper_replacements) {
         return;
     }
     vips->thread_tried_ms = now_ms;
+    vips->keeper_replacements = replacements;
     int rc = vips->fd >= 0 ? RC_OK : open_socket(vips, &err);
     if (rc == RC_OK) {
         vips->start = vips->legacy != NULL ? vips->start : rng_secret_u64() | 1;
-        struct beat_config config = {
-            .self = vips->self,
-            .start = vips->start,
-            .seed = rng_secret_u64(),
+        const struct beat_link_config config = {
+            .is = {.self = vips->self,
+                   .start = vips->start,
+                   .seed = rng_secret_u64(),
+                   .port = vips->port},
             .fd = vips->fd,
             .legacy = vips->legacy,
-            .port = vips->port,
-            .act = true,
             .keys = vips->keys,
             .wake_mt = wake_mt,
             .ctx = vips,
         };
-        rc = beat_thread_start(&config, &vips->thread, &err);
+        rc = beat_link_start(&config, &vips->thread, &err);
     }
     if (rc != RC_OK) {
-        (void)snprintf(vips->cannot, sizeof(vips->cannot), "%s", err.text);
-        log_error("virtual addresses cannot be served by this node", "reason=\"%s\"", err.text);
+        lose_thread(vips, err.text);
         return;
     }
     vips->cannot[0] = '\0';
     vips->facts_changed = true;
     if (vips->draining) {
-        beat_thread_drain_mt(vips->thread, true);
+        beat_link_drain(vips->thread, true);
     }
     log_info("beats", "address=%s", vips->address);
 }
@@ -261,6 +280,23 @@ static Skein__Pair **own_labels(struct vips *vips, Skein__Pair **settings, size_
     return labels;
 }
 
+/* The keeper would refuse these. To the other nodes, they look like those of a selector. */
+static void exclude_forbidden(struct vips *vips)
+{
+    const struct address_policy policy =
+        settings_address_policy(vips->control->settings, vips->control->resolved);
+    for (size_t i = 0; i < vips->set.count; i++) {
+        struct vip_entry *entry = &vips->set.entries[i];
+        struct err_info err;
+        if (entry->able && (address_policy_check(&policy, &entry->addr, &err) != RC_OK ||
+                            address_policy_check_interface(&policy, entry->link, &err) != RC_OK)) {
+            (void)snprintf(entry->problem, sizeof(entry->problem), "%s", err.text);
+            entry->able = false;
+            entry->is_unselected = true;
+        }
+    }
+}
+
 static void build_set(struct vips *vips)
 {
     Skein__Pair **settings = NULL;
@@ -289,6 +325,7 @@ static void build_set(struct vips *vips)
     vips_set_build(&now, vips->control->objects, &self, &before);
     vips->set = now;
     vips_exclude_reserved(vips);
+    exclude_forbidden(vips);
     rule_support_check(vips->rule_support);
     vips_unpublish(vips);
     vips_commands_follow(vips);
@@ -336,6 +373,23 @@ static bool needs_query(const struct vips *vips, const struct vip_entry *entry, 
     return entry->view.holds ? vips->set.count > 1 : state->use != ADDRESS_IDLE;
 }
 
+/* Finds the buckets that have TCP connections or UDP flows here. */
+static int query_buckets(const struct addr *address, const struct steer_spread *spread,
+                         bool ret_used[STEER_BUCKETS + 1])
+{
+    int rc = address_use_buckets(address, spread, ret_used);
+    if (rc != RC_OK || spread->port_count == 0) {
+        return rc;
+    }
+    const struct keeper_request request = {.type = KEEPER_FLOWS, .address = *address};
+    struct keeper_response response;
+    rc = keeper_call(&request, -1, &response);
+    for (size_t i = 0; rc == RC_OK && i <= STEER_BUCKETS; i++) {
+        ret_used[i] |= response.flows[i];
+    }
+    return rc;
+}
+
 static void query_address(const struct vips *vips, struct vip_entry *entry, uint64_t now_ms)
 {
     static const struct steer_spread no_ports;
@@ -344,7 +398,7 @@ static void query_address(const struct vips *vips, struct vip_entry *entry, uint
     struct vip_entry_state *state = &entry->state;
     bool used[STEER_BUCKETS + 1];
     state->use_due_ms = now_ms + USE_MS;
-    if (address_use_buckets(&entry->addr, spread, used) != RC_OK) {
+    if (query_buckets(&entry->addr, spread, used) != RC_OK) {
         /* A failed query must not end connections. */
         state->use = state->use == ADDRESS_IDLE ? ADDRESS_USE_UNKNOWN : state->use;
         return;
@@ -407,7 +461,8 @@ static void post_world(struct vips *vips, bool serving, uint64_t now_ms)
     vips_add_anycast(vips, world, now_ms);
     vips->world_cost_ms = thread_cpu_ms() - began_ms;
     vips_add_evidence(vips, world, now_ms); /* it has its own interval */
-    beat_thread_world_mt(vips->thread, world);
+    beat_link_world(vips->thread, world);
+    beat_world_free(world);
     query_connections(vips, time_mono_ms());
 }
 
@@ -449,9 +504,15 @@ void vips_turn(struct vips *vips, bool serving)
     uint64_t now_ms = time_mono_ms();
     if (vips->thread == NULL && vips->set.count == 0 && vips->fd < 0 &&
         objects_count(vips->control->objects, kind_by_name("VirtualAddress")) == 0) {
-        vips->objects_changed = false; /* it was another kind */
-        leftovers_remove(vips->leftovers, &vips->set, vips->legacy);
+        /* It was another kind. */
+        vips->objects_changed = !leftovers_remove(vips->leftovers, &vips->set, vips->legacy);
         return;
+    }
+    if (vips->thread != NULL && beat_link_is_lost(vips->thread)) {
+        lose_thread(vips, "the keeper, which runs its heartbeats, has ended");
+        if (keeper_status().replacements == vips->keeper_replacements) {
+            keeper_replace("its heartbeat thread has ended");
+        }
     }
     bool starts = vips->thread == NULL && vips->attached;
     if (starts) {
@@ -461,17 +522,17 @@ void vips_turn(struct vips *vips, bool serving)
     if (is_due) {
         build_set(vips);
     }
-    if (starts || is_due) {
-        leftovers_remove(vips->leftovers, &vips->set, vips->legacy);
+    if (starts || is_due || vips->has_leftovers) {
+        vips->has_leftovers = !leftovers_remove(vips->leftovers, &vips->set, vips->legacy);
     }
-    if (vips->thread != NULL) {
+    if (vips->thread != NULL && !vips->has_leftovers) {
         post_world(vips, serving, now_ms);
         vips_commands_turn(vips, now_ms);
-        if (vips->facts_changed) {
-            vips->facts_changed = false;
-            vips_publish(vips);
-        }
         start_timer(vips, now_ms);
+    }
+    if (vips->facts_changed && vips->attached && vips->start != 0) {
+        vips->facts_changed = false;
+        vips_publish(vips);
     }
     follow_moves(vips, now_ms);
 }
@@ -489,7 +550,7 @@ void vips_drain(struct vips *vips)
         if (vips_held(vips) > 0) {
             log_info("handing virtual addresses over", "held=%zu", vips_held(vips));
         }
-        beat_thread_drain_mt(vips->thread, true);
+        beat_link_drain(vips->thread, true);
     }
 }
 
@@ -502,7 +563,7 @@ void vips_undrain(struct vips *vips)
     vips->withdraw_ms = 0;
     vips->facts_changed = vips->world_changed = true;
     if (vips->thread != NULL) {
-        beat_thread_drain_mt(vips->thread, false);
+        beat_link_drain(vips->thread, false);
     }
 }
 
@@ -516,6 +577,12 @@ bool vips_are_released(const struct vips *vips)
 bool vips_has_quiet_address(const struct vips *vips)
 {
     return vips != NULL && vips->report != NULL && vips->report->has_quiet_address;
+}
+
+bool vips_has_heartbeats(const struct vips *vips)
+{
+    return vips != NULL && vips->thread != NULL &&
+           time_mono_ms() < beat_link_active_ms(vips->thread) + THREAD_SILENT_MS;
 }
 
 size_t vips_held(const struct vips *vips)
@@ -575,7 +642,7 @@ int vips_move(struct vips *vips, const char *name, const char *to, admin_done do
                                .done = done,
                                .arg = arg};
     DL_APPEND(vips->moves, move);
-    beat_thread_move_mt(vips->thread, entry->key, member->id);
+    beat_link_move(vips->thread, entry->key, member->id);
     log_info("virtual address move requested", "name=%s to=%s", name, member->name);
     return RC_OK;
 }

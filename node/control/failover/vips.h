@@ -60,6 +60,9 @@ const char *vips_held_only_by(const struct vips *vips, uint64_t member,
                               bool (*stays)(const void *arg, const struct gossip_member *other),
                               const void *arg);
 
+/* Whether the keeper's heartbeat thread has run within the last seconds. NULL is accepted. */
+bool vips_has_heartbeats(const struct vips *vips);
+
 /* Failover addresses that this node holds. */
 size_t vips_held(const struct vips *vips);
 

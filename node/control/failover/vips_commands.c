@@ -12,7 +12,7 @@
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
 #include "node/control/failover/vips_int.h"
-#include "node/vip/command.h"
+#include "node/keeper/link/keeper_run.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -44,7 +44,7 @@ struct vips_job {
     uint64_t other_gains;
     uint64_t event_ms;
     uint64_t due_ms;
-    struct program_run process;
+    struct keeper_run process;
     char error[PROGRAM_TEXT_MAX];
 };
 
@@ -67,7 +67,7 @@ static const char *event_name(bool is_gain)
 static void begin_event(struct vips *vips, struct vips_job *job, bool is_gain)
 {
     if (job->is_running && job->running_gain) {
-        program_cancel(&job->process);
+        keeper_run_cancel(&job->process);
     }
     job->is_gain = job->is_confirmed = is_gain;
     job->is_finished = false;
@@ -127,7 +127,8 @@ static void retry_after_partition(struct vips *vips)
 void vips_commands_follow(struct vips *vips)
 {
     struct vips_job *job, *next;
-    if (vips->control->settings->vip_command.count == 0 || vips->thread == NULL) {
+    if (vips->control->settings->vip_command.count == 0 ||
+        (vips->thread == NULL && vips->jobs == NULL)) {
         return;
     }
     retry_after_partition(vips);
@@ -161,37 +162,21 @@ static bool may_repeat_gain(const struct vips *vips, const struct vips_job *job,
         return true;
     }
     return 2 * census.up > census.members &&
-           now_ms < beat_thread_heard_ms_mt(vips->thread) + CONFIRMED_MS;
+           now_ms < beat_link_heard_ms(vips->thread) + CONFIRMED_MS;
 }
 
 static void start_process(const struct settings *settings, struct vips_job *job)
 {
-    char term[24];
-    (void)snprintf(term, sizeof(term), "%" PRIu64, job->gained.view.term);
-    const char *const arguments[] = {event_name(job->is_gain), job->gained.id, job->ip, term, NULL};
-    char *variables[] = {
-        mem_printf("SKEIN_VIP_EVENT=%s", event_name(job->is_gain)),
-        mem_printf("SKEIN_VIP_NAME=%s", job->gained.id),
-        mem_printf("SKEIN_VIP_ADDRESS=%s", job->ip),
-        mem_printf("SKEIN_VIP_TERM=%s", term),
-        mem_printf("SKEIN_VIP_MODE=%s", job->gained.anycast ? "Anycast" : "Failover"),
-        mem_printf("SKEIN_VIP_NODE=%s", settings->node_name),
-        mem_printf("SKEIN_VIP_INTERFACE=%s", job->gained.link),
-        NULL,
-    };
-    const struct program_call call = {
-        .words = settings->vip_command.items,
-        .word_count = settings->vip_command.count,
-        .timeout_ms = settings->vip_command_timeout_ms,
-        .arguments = arguments,
-        .variables = (const char *const *)variables,
-        .address = job->is_gain ? job->ip : NULL,
-        .ifindex = job->gained.ifindex,
-    };
-    program_start(&job->process, &call);
-    for (size_t i = 0; i < ARRAY_LEN(variables); i++) {
-        mem_free(variables[i]);
-    }
+    struct keeper_request request = {.type = KEEPER_ADDRESS_COMMAND,
+                                     .address_event = {.address = job->gained.addr,
+                                                       .ifindex = job->gained.ifindex,
+                                                       .term = job->gained.view.term,
+                                                       .is_gain = job->is_gain,
+                                                       .is_anycast = job->gained.anycast}};
+    struct keeper_address_event *event = &request.address_event;
+    (void)snprintf(event->name, sizeof(event->name), "%s", job->gained.id);
+    (void)snprintf(event->interface, sizeof(event->interface), "%s", job->gained.link);
+    keeper_run_start(&job->process, &request, settings->vip_command_timeout_ms);
 }
 
 static void start_attempt(struct vips *vips, struct vips_job *job)
@@ -270,7 +255,7 @@ void vips_commands_turn(struct vips *vips, uint64_t now_ms)
     }
     bool ended = false;
     for (struct vips_job *job = vips->jobs; job != NULL; job = job->hh.next) {
-        if (job->is_running && program_poll(&job->process)) {
+        if (job->is_running && keeper_run_poll(&job->process)) {
             end_attempt(vips, job, now_ms);
             ended = true;
         }
@@ -288,7 +273,7 @@ void vips_commands_stop(struct vips *vips)
     struct vips_job *job, *next;
     HASH_ITER (hh, vips->jobs, job, next) {
         if (job->is_running) {
-            program_close(&job->process);
+            keeper_run_close(&job->process);
         }
         free_job(vips, job);
     }

@@ -291,6 +291,25 @@ static void take_gateway(struct vips *vips, struct vip_entry *entry,
     }
 }
 
+void vips_forget_reports(struct vips *vips)
+{
+    for (size_t i = 0; i < vips->set.count; i++) {
+        struct vip_entry *entry = &vips->set.entries[i];
+        if (entry->view.holds) {
+            log_warn("virtual address released", "name=%s reason=\"%s\"", entry->id, vips->cannot);
+        }
+        entry->view = (struct claim_view){.key = entry->view.key, .term = entry->view.term};
+        entry->since_wall_ms = 0;
+        entry->state.is_announced = false;
+        entry->state.gateway = GATEWAY_FINE;
+    }
+    beat_report_free(vips->report);
+    vips->report = NULL;
+    vips->can_known = false;
+    vips->objects_changed = vips->facts_changed = vips->world_changed = true;
+    vips_commands_follow(vips);
+}
+
 void vips_take_report(struct vips *vips, struct beat_report *report)
 {
     take_ability(vips, report);

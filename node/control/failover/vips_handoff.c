@@ -4,6 +4,7 @@
 #include "node/control/failover/vips.h"
 
 #include "node/base/cidr.h"
+#include "node/base/fd_message.h"
 #include "node/base/mem.h"
 #include "node/control/failover/vips_int.h"
 
@@ -12,7 +13,7 @@
 
 void vips_send_socket(const struct vips *vips, struct handoff *channel)
 {
-    if (vips->thread != NULL) {
+    if (vips->fd >= 0) {
         struct handoff_message message = {.type = HANDOFF_VIP_SOCKET,
                                           .values = {vips->start, vips->port}};
         (void)snprintf(message.address, sizeof(message.address), "%s", vips->address);
@@ -73,15 +74,16 @@ void vips_send_claims(struct vips *vips, struct handoff *channel, bool with_anyc
                       bool with_forwarding)
 {
     if (vips->thread == NULL) {
+        fds_close(&vips->fd, 1);
         return;
     }
-    struct beat_legacy *legacy = mem_new(sizeof(*legacy));
-    legacy->anycast.is_supported = with_anycast;
-    legacy->has_forwarding = with_forwarding;
     vips_commands_stop(vips);
-    beat_thread_detach(vips->thread, legacy);
+    struct beat_legacy *legacy = beat_link_detach(vips->thread, with_anycast, with_forwarding);
     vips->thread = NULL;
-    vips->fd = -1;
+    fds_close(&vips->fd, 1);
+    if (legacy == NULL) {
+        return; /* the guard has removed the addresses */
+    }
     handoff_send_value(channel, HANDOFF_VIP_COUNTER, legacy->counter, -1);
     for (size_t i = 0; i < legacy->count; i++) {
         struct beat_claim *claim = &legacy->claims[i];

@@ -11,6 +11,7 @@
 #include "node/control/cluster/objects.h"
 #include "node/control/failover/vips.h"
 #include "node/control/module/module.h"
+#include "node/keeper/link/beat_link.h"
 #include "node/net/open_sockets.h"
 #include "node/vip/anycast.h"
 #include "node/vip/beat_thread.h"
@@ -49,6 +50,7 @@ struct vip_entry_state {
     uint64_t link_addr_due_ms;
     size_t port_count; /* of a shared address: the ports that this node serves there */
     char anycast_problem[ANYCAST_PROBLEM_MAX];
+    uint64_t passed_packets, passed_bytes; /* as last read from the keeper */
 };
 
 struct vip_entry {
@@ -140,7 +142,7 @@ struct vips_memory {
 
 void vips_memory_deinit(struct vips_memory *memory);
 
-/* ready: this node serves and takes addresses. Never NULL; for beat_thread_world_mt. */
+/* ready: this node serves and takes addresses. Never NULL; for beat_link_world. */
 struct beat_world *vips_world_new(const struct gossip *core, const struct vips_set *set, bool ready,
                                   struct vips_memory *memory, uint64_t now_ms);
 
@@ -170,15 +172,17 @@ struct vips {
     struct beat_keys *keys;
     uv_async_t wake; /* a report is there */
 
-    struct beat_thread *thread;  /* NULL: no object yet, or it could not be started */
+    struct beat_link *thread;    /* NULL: no object yet, or it could not be started */
     uint64_t start;              /* drawn with the thread */
     char address[ADDR_TEXT_MAX]; /* where beats of others arrive */
     uint16_t port;               /* of our data plane; 0: none */
-    int fd; /* the heartbeat socket, which the thread owns while it runs; -1: none */
+    int fd;                     /* the heartbeat socket, of which the keeper has a copy; -1: none */
     struct beat_legacy *legacy; /* from the previous process; NULL: none */
     struct leftovers *leftovers;
+    bool has_leftovers; /* that the keeper has not removed yet; no world is posted meanwhile */
     struct rule_support *rule_support;
     uint64_t thread_tried_ms;
+    uint64_t keeper_replacements;  /* at that time */
     char cannot[VIPS_PROBLEM_MAX]; /* why this node can hold nothing; "": it can */
     bool can_known;                /* the thread told whether it can act */
     bool draining;
@@ -253,6 +257,9 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
 
 /* A report came: events to the log, views to the entries. */
 void vips_take_report(struct vips *vips, struct beat_report *report);
+
+/* The thread is gone with its keeper, so this node holds nothing. */
+void vips_forget_reports(struct vips *vips);
 
 /* A member's name, or its id in hexadecimal. */
 enum { VIPS_NAME_MAX = 64 };

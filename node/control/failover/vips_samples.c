@@ -4,6 +4,7 @@
 #include "node/base/mem.h"
 #include "node/base/stall.h"
 #include "node/control/failover/vips_int.h"
+#include "node/keeper/link/keeper_link.h"
 #include "node/proxy/api/proxy.h"
 #include "node/vip/address_use.h"
 #include "node/vip/link_load.h"
@@ -67,8 +68,13 @@ static void sample_address(const struct vips *vips, const struct addr *address,
     }
     struct symptom_measure *measures = samples->evidence.measures;
     samples->evidence = vips->samples->workers;
-    (void)address_use_handshakes(address, &table->spread, now_ms - samples->sampled_ms,
-                                 &handshakes);
+    const struct keeper_request request = {
+        .type = KEEPER_HANDSHAKES,
+        .handshakes = {*address, table->spread, now_ms - samples->sampled_ms}};
+    struct keeper_response response;
+    if (keeper_call(&request, -1, &response) == RC_OK) {
+        handshakes = response.handshakes;
+    }
     measures[SYMPTOM_HANDSHAKES] =
         symptom_tally_add(&samples->handshakes, &handshakes, owned, now_ms);
     if (measures[SYMPTOM_HANDSHAKES].recent.trials > 0 &&

@@ -11,8 +11,8 @@
 #include "node/control/failover/vips_int.h"
 #include "node/control/ownership/routing_place.h"
 #include "node/control/status/status.h"
+#include "node/keeper/link/keeper_link.h"
 #include "node/proxy/api/proxy.h"
-#include "node/vip/nft.h"
 #include "node/vip/steer_probe.h"
 #include "proto/validate/validate.h"
 
@@ -489,26 +489,52 @@ void vips_share_warnings(const struct vips *vips, const struct vip_entry *entry,
     }
 }
 
+/* Reads the counters of up to KEEPER_COUNTERS_MAX entries, and returns the index of the next. If
+ * the keeper does not respond, they keep their values. */
+static size_t read_passed(const struct vips *vips, size_t next)
+{
+    struct keeper_request request = {.type = KEEPER_COUNTERS};
+    struct keeper_counters *query = &request.counters;
+    struct keeper_response response;
+    struct vip_entry_state *states[KEEPER_COUNTERS_MAX];
+    for (; next < vips->set.count && query->count < KEEPER_COUNTERS_MAX; next++) {
+        struct vip_entry *entry = &vips->set.entries[next];
+        if (!entry->anycast && (entry->view.holds || vips_share_view(vips, entry->key) != NULL)) {
+            states[query->count] = &entry->state;
+            query->addresses[query->count++] = entry->addr;
+        } else {
+            entry->state.passed_packets = entry->state.passed_bytes = 0;
+        }
+    }
+    size_t count = query->count;
+    if (count > 0 && keeper_call(&request, -1, &response) == RC_OK) {
+        for (size_t i = 0; i < count; i++) {
+            states[i]->passed_packets = response.counts[i].packets;
+            states[i]->passed_bytes = response.counts[i].bytes;
+        }
+    }
+    return next;
+}
+
 static void add_passed_metrics(const struct vips *vips, struct buf *out)
 {
-    struct nft_count *counts = mem_array(vips->set.count + 1, sizeof(*counts));
+    for (size_t next = 0; next < vips->set.count;) {
+        next = read_passed(vips, next);
+    }
     text_family(out, "skein_vip_passed_packets_total", "counter",
                 "Packets for the virtual address that this node passed on to other nodes.");
     for (size_t i = 0; i < vips->set.count; i++) {
         const struct vip_entry *entry = &vips->set.entries[i];
-        if (!entry->anycast && (entry->view.holds || vips_share_view(vips, entry->key) != NULL)) {
-            (void)nft_read_counters(nft_reader(), &entry->addr, &counts[i]); /* 0 without rules */
-        }
         text_sample(out, "skein_vip_passed_packets_total", TEXT_LABELS("name", entry->id),
-                    counts[i].packets);
+                    entry->state.passed_packets);
     }
     text_family(out, "skein_vip_passed_bytes_total", "counter",
                 "Bytes of the IP packets for the virtual address that this node passed on.");
     for (size_t i = 0; i < vips->set.count; i++) {
-        text_sample(out, "skein_vip_passed_bytes_total",
-                    TEXT_LABELS("name", vips->set.entries[i].id), counts[i].bytes);
+        const struct vip_entry *entry = &vips->set.entries[i];
+        text_sample(out, "skein_vip_passed_bytes_total", TEXT_LABELS("name", entry->id),
+                    entry->state.passed_bytes);
     }
-    mem_free(counts);
 }
 
 void vips_share_metrics(const struct vips *vips, struct buf *out)

@@ -4,15 +4,15 @@
 #include "node/control/join/join_probe.h"
 
 #include "node/base/byte_order.h"
+#include "node/vip/udp_observer.h"
 
 #include <errno.h>
 #include <jansson.h>
-#include <linux/filter.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
-enum { PROBE_BYTES = 5, UDP_HEADER_BYTES = 8, IPV4_HEADER_BYTES = 20, OBSERVED_MAX = 256 };
+enum { PROBE_BYTES = UDP_OBSERVER_PROBE_BYTES };
 
 #define MESSAGE_FORMAT "{sI sI sI s[iiiii] s[iiii] ss ss ss ss}"
 
@@ -97,46 +97,11 @@ void join_probe_deinit(struct join_probe *probe)
     close_socket(&probe->observer);
 }
 
-/* Only for IPv4 does a raw socket deliver the IP header. Probes have no IP options. */
-static uint32_t payload_offset(const struct join_probe *probe)
-{
-    return UDP_HEADER_BYTES + (probe->remote.sa.sa_family == AF_INET ? IPV4_HEADER_BYTES : 0U);
-}
-
 void join_probe_observe(struct join_probe *probe, uint32_t mark)
 {
-    struct sock_filter code[] = {
-        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, payload_offset(probe)),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, mark, 0, 1),
-        BPF_STMT(BPF_RET | BPF_K, UINT16_MAX),
-        BPF_STMT(BPF_RET | BPF_K, 0),
-    };
-    const struct sock_fprog filter = {ARRAY_LEN(code), code};
-    int fd =
-        socket(probe->remote.sa.sa_family, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, IPPROTO_UDP);
-    uint8_t byte;
     close_socket(&probe->observer);
-    probe->observer = fd;
-    probe->results.observes =
-        fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof(filter)) == 0;
-    while (probe->results.observes && recv(fd, &byte, 1, 0) >= 0) {
-        /* These datagrams arrived before the filter. */
-    }
-}
-
-static void read_observer(struct join_probe *probe)
-{
-    uint8_t bytes[IPV4_HEADER_BYTES + UDP_HEADER_BYTES + PROBE_BYTES];
-    size_t end = payload_offset(probe) + PROBE_BYTES;
-    for (size_t i = 0; probe->results.observes && i < OBSERVED_MAX; i++) {
-        ssize_t len = recv(probe->observer, bytes, end, 0);
-        if (len < 0) {
-            return;
-        }
-        if ((size_t)len == end && bytes[end - 1] < JOIN_PORT_COUNT) {
-            probe->results.arrived |= 1 << bytes[end - 1];
-        }
-    }
+    probe->observer = udp_observer_open(probe->remote.sa.sa_family, mark);
+    probe->results.observes = probe->observer >= 0;
 }
 
 /* Returns 0 once a TCP port has accepted the connection, or else an errno value. */
@@ -164,7 +129,9 @@ static int send_probe(struct join_probe *probe, enum join_port index, int port, 
 void join_probe_step(struct join_probe *probe, const int ports[JOIN_PORT_COUNT], uint32_t mark)
 {
     struct join_results *results = &probe->results;
-    read_observer(probe);
+    if (probe->observer >= 0) {
+        results->arrived |= udp_observer_read(probe->observer, probe->remote.sa.sa_family);
+    }
     for (enum join_port i = 0; i < JOIN_PORT_COUNT; i++) {
         if (ports[i] == 0 || ((results->connected | results->rejected) & 1 << i) != 0) {
             continue;

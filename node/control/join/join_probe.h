@@ -47,7 +47,7 @@ struct join_probe {
 void join_probe_init(struct join_probe *probe, const struct addr *local, const struct addr *remote);
 void join_probe_deinit(struct join_probe *probe);
 
-/* Starts to observe the UDP probes that carry this mark. */
+/* Starts to observe the UDP probes that carry this mark. A node asks its keeper instead. */
 void join_probe_observe(struct join_probe *probe, uint32_t mark);
 
 /* Updates the results, and probes the ports that have none. Call it a few times a second. */

@@ -8,6 +8,7 @@
 #include "node/control/config/settings.h"
 #include "node/control/join/join_probe.h"
 #include "node/control/module/module.h"
+#include "node/keeper/link/keeper_link.h"
 #include "node/proxy/api/proxy.h"
 
 #include <string.h>
@@ -41,9 +42,21 @@ static struct served_check *find_check(struct join_responder *self, uint64_t cli
         unused->client = client;
         unused->cookie = (int64_t)(rng_secret_u64() >> 1 | 1);
         join_probe_init(&unused->probe, &self->control->resolved->cluster_advertise, from);
-        join_probe_observe(&unused->probe, (uint32_t)unused->cookie);
     }
     return unused;
+}
+
+/* The first request of a check starts the observation. */
+static void observe(struct served_check *check)
+{
+    const struct keeper_request request = {
+        .type = KEEPER_OBSERVE,
+        .observation = {check->probe.remote.sa.sa_family, (uint32_t)check->cookie}};
+    struct keeper_response response;
+    if (keeper_call(&request, -1, &response) == RC_OK) {
+        check->probe.results.observes = 1;
+        check->probe.results.arrived |= response.arrived;
+    }
 }
 
 static void describe_ports(const struct control *control, int ports[JOIN_PORT_COUNT])
@@ -90,6 +103,7 @@ static void on_check_request(void *ctx, uint64_t client, const struct addr *from
                                     .namesake = find_namesake(self->control->core, &request)};
     struct served_check *check = find_check(self, client, from);
     if (check != NULL) {
+        observe(check);
         if (request.cookie == check->cookie) {
             join_probe_step(&check->probe, request.ports, ~(uint32_t)check->cookie);
         }

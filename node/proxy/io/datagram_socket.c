@@ -96,17 +96,46 @@ static void set_fragmentation(int fd, bool dont_fragment)
     (void)set_option(fd, IPPROTO_IPV6, IPV6_DONTFRAG, dont_fragment);
 }
 
-/* Without CAP_NET_ADMIN, net.core.rmem_max limits the size, as wmem_max does for sending. */
-static void set_receive_buffer(int fd, int bytes)
+static struct datagram_enlarger enlarger;
+
+void datagram_set_enlarger(struct datagram_enlarger functions)
 {
-    if (!set_option(fd, SOL_SOCKET, SO_RCVBUFFORCE, bytes)) {
-        (void)set_option(fd, SOL_SOCKET, SO_RCVBUF, bytes);
-    }
+    enlarger = functions;
+}
+
+/* The kernel doubles a size, for its own overhead. */
+static bool has_buffer(int fd, int name, int bytes)
+{
+    int size = 0;
+    socklen_t len = sizeof(size);
+    return getsockopt(fd, SOL_SOCKET, name, &size, &len) == 0 && size / 2 >= bytes;
+}
+
+/* Returns false if net.core.rmem_max or wmem_max limits the size. */
+static bool set_buffer(int fd, int name, int bytes)
+{
+    return set_option(fd, SOL_SOCKET, name, bytes) && has_buffer(fd, name, bytes);
 }
 
 void datagram_expect_bursts(int fd)
 {
-    set_receive_buffer(fd, FLOW_BUFFER_BYTES);
+    if (!set_buffer(fd, SO_RCVBUF, FLOW_BUFFER_BYTES) && enlarger.flow_mt != NULL) {
+        enlarger.flow_mt(fd, FLOW_BUFFER_BYTES);
+    }
+}
+
+/* The buffers of an inherited socket must not shrink, even for a moment. */
+static void set_listener_buffers(int fd)
+{
+    static const int names[] = {SO_RCVBUF, SO_SNDBUF};
+    bool is_limited = false;
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        is_limited |=
+            !has_buffer(fd, names[i], BUFFER_BYTES) && !set_buffer(fd, names[i], BUFFER_BYTES);
+    }
+    if (is_limited && enlarger.listener != NULL) {
+        enlarger.listener(fd, BUFFER_BYTES);
+    }
 }
 
 struct datagram_socket datagram_configure(int fd, bool dont_fragment)
@@ -116,10 +145,7 @@ struct datagram_socket datagram_configure(int fd, bool dont_fragment)
     /* IPv6 otherwise refuses to send from an address that is local only by a route. */
     (void)set_option(fd, IPPROTO_IP, IP_FREEBIND, 1);
     (void)set_option(fd, IPPROTO_UDP, UDP_GRO, 1);
-    set_receive_buffer(fd, BUFFER_BYTES);
-    if (!set_option(fd, SOL_SOCKET, SO_SNDBUFFORCE, BUFFER_BYTES)) {
-        (void)set_option(fd, SOL_SOCKET, SO_SNDBUF, BUFFER_BYTES);
-    }
+    set_listener_buffers(fd);
     int v6_only = 1;
     socklen_t len = sizeof(v6_only);
     (void)getsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &v6_only, &len); /* fails unless IPv6 */

@@ -24,6 +24,15 @@ MUST_CHECK int datagram_probe(struct addr *addr, enum io_bind where, struct err_
 MUST_CHECK int datagram_bind(const struct addr *addr, enum io_bind where, int *ret_fd,
                              struct err_info *err);
 
+/* A buffer above the system's limit needs CAP_NET_ADMIN, which only another process has. */
+struct datagram_enlarger {
+    void (*listener)(int fd, int bytes); /* both buffers; runs on the control thread */
+    void (*flow_mt)(int fd, int bytes);  /* the receive buffer; must not block */
+};
+
+/* Call it before any thread starts. Without it, the system's limits apply. */
+void datagram_set_enlarger(struct datagram_enlarger functions);
+
 /* Sets the options of a bound socket, whether it is new or inherited. */
 struct datagram_socket datagram_configure(int fd, bool dont_fragment);
 

@@ -11,12 +11,13 @@ from pathlib import Path
 import pytest
 
 from net.lab import HOST, VIP, ip
-from net.routed import (ADDRESSES, FOUR, SIX, Clients, RouterLab, Watch, arp_settings, children, local_routes, metric,
+from net.routed import (ADDRESSES, FOUR, SIX, Clients, RouterLab, Watch, arp_settings, local_routes, metric,
                         on_loopback, put, running, show, skeinctl, status)
 from support.cluster import BIN
 from support.releases import SECOND, skeind_of
 from support.threads import frozen_worker
 from support.upgrade import Generations
+from support.process_tree import descendants
 from support.wait import until
 
 BOTH = {FOUR, SIX}
@@ -107,9 +108,9 @@ def test_crashes_and_leftovers():
 
         ip(node.ns, f"address del {FOUR}/32 dev lo")
         wait_held(node)
-        (guard,) = children(node.process.pid, "skein-guard")
+        (guard,) = descendants(node.process.pid, "skein-guard")
         os.kill(guard, signal.SIGKILL)
-        until(lambda: children(node.process.pid, "skein-guard") not in ([], [guard]), "the guard is replaced")
+        until(lambda: descendants(node.process.pid, "skein-guard") not in ([], [guard]), "the guard is replaced")
         assert status(node)["holders"] == ["n1", "n2"]
         node.signal(signal.SIGKILL)
         wait_clean(node)
@@ -117,7 +118,7 @@ def test_crashes_and_leftovers():
         node.reap()
         node.start()
         wait_held(node)
-        (guard,) = children(node.process.pid, "skein-guard")
+        (guard,) = descendants(node.process.pid, "skein-guard")
         for pid, number in ((guard, signal.SIGSTOP), (node.process.pid, signal.SIGKILL), (guard, signal.SIGKILL)):
             os.kill(pid, number)
         node.reap()

@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from net.routed import (ADDRESSES, FOUR, SIX, Clients, CloudLab, RouterLab, Watch, children, is_running, metric, put,
+from net.routed import (ADDRESSES, FOUR, SIX, Clients, CloudLab, RouterLab, Watch, is_running, metric, put,
                         running, skeinctl, status)
 from support.cluster import BIN, run_skeind
 from support.netns import private_network
 from support.problems import await_no_problem, await_problem
 from support.systemd import Systemd
 from support.upgrade import Generations
+from support.process_tree import descendants
 from support.wait import until
 
 # Records what it inherits, with a child that outlives it. The file "hang" makes it wait for that child.
@@ -86,7 +87,7 @@ def test_failures_and_isolation(unprivileged):
             (folder / name).unlink()
         until(lambda: command_of(node) == "gain succeeded" and "problem" not in status(node), "it recovers", 20)
         await_no_problem(node, "VirtualAddressFault")
-        assert not children(node.process.pid, "skein-command")
+        assert not descendants(node.process.pid, "skein-command")
         (folder / "run").unlink()
         assert node.call("DELETE", "/v1/virtualaddresses/four")[0] in (200, 204)
         until(lambda: "No such file" in Path(node.log_path).read_text(), "the loss of a deleted address is tried")

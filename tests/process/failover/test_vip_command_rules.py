@@ -8,10 +8,11 @@ import time
 import pytest
 
 from net.lab import VIP
-from net.routed import FOUR, RouterLab, children, is_running, on_loopback, put, running, skeinctl, status
+from net.routed import FOUR, RouterLab, is_running, on_loopback, put, running, skeinctl, status
 from net.shared import shares
 from support.cluster import BIN
 from support.upgrade import Generations
+from support.process_tree import descendants
 from support.wait import until
 
 # A file "hold-EVENT" keeps the command running, and "fail-EVENT" makes it fail.
@@ -90,7 +91,7 @@ def test_eight_run_at_a_time_and_one_for_each_address():
             put(node, f"any{number}", {"address": f"203.0.113.{20 + number}", "mode": "Anycast"})
         until(lambda: all(status(node, f"any{number}").get("holders") for number in range(10)), "it holds all")
         wait_runs(lab, 8)
-        assert len(children(node.process.pid, "skein-command")) == len(runs(lab)) == 8
+        assert len(descendants(node.process.pid, "skein-command")) == len(runs(lab)) == 8
         (lab.files / "hold-gain").unlink()
         assert sorted(run.name for run in wait_runs(lab, 10)) == [f"any{number}" for number in range(10)]
 

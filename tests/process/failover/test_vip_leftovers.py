@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from net.lab import VIP, VIP6, ip
-from net.routed import FOUR, SIX, arp_settings, children, is_running, local_routes, put, show
+from net.routed import FOUR, SIX, arp_settings, is_running, local_routes, put, show
 from net.shared import SharedFleet
 from support.cluster import BIN
+from support.process_tree import descendants
 from support.wait import until
 
 MOVED, STATIC, FOREIGN = "10.77.0.51", "10.77.0.52", "10.77.0.53"
@@ -34,7 +35,7 @@ def record(node):
 
 def kill_with_watchdog(node):
     """Kills both processes as a kill of their cgroup does, so that neither can react."""
-    guard, = children(node.generations[-1].pid, "skein-guard")
+    guard, = descendants(node.generations[-1].pid, "skein-guard")
     os.kill(guard, signal.SIGSTOP)
     node.end(signal.SIGKILL)
     os.kill(guard, signal.SIGKILL)

@@ -21,6 +21,7 @@ from support.cluster import BIN
 from support.netns import named_network
 from support.releases import skeind_of
 from support.upgrade import install
+from support.process_tree import descendants
 from support.wait import SLOW, until
 
 
@@ -80,8 +81,7 @@ def test_a_killed_holder_resets_no_connection_of_another_node(fleet):
     holder, second = begin(fleet, 2)
     fleet.open_tunnels(30)
     fleet.close_tunnels(fleet.tunnels_of(holder))
-    tasks = Path(f"/proc/{holder.generations[-1].pid}/task")
-    guard, = (int(pid) for task in tasks.iterdir() for pid in (task / "children").read_text().split())
+    guard, = descendants(holder.generations[-1].pid, "skein-guard")
     os.kill(guard, signal.SIGSTOP)  # prolongs the moment in which the kernel still has the address
     try:
         holder.end(signal.SIGKILL)

@@ -2,8 +2,10 @@
  * Two beat threads on loopback that may act on nothing: they take worlds, ask and answer each
  * other, report, and end. Holding addresses needs links: tests/net.
  */
+#include "node/base/fd_message.h"
 #include "node/base/mem.h"
-#include "node/vip/beat_thread.h"
+#include "node/keeper/link/beat_link.h"
+#include "node/keeper/link/keeper_link.h"
 #include "tests/support/unit.h"
 
 #include <poll.h>
@@ -17,10 +19,12 @@ struct side {
     struct addr addr;
     int fd;
     int wake_fd;
-    struct beat_thread *thread;
+    struct beat_link *thread;
+    struct beat_thread *in_keeper;
 };
 
 static struct beat_keys *keys;
+static int keeper_fd; /* the test stands in for the keeper, which runs only one thread */
 
 static void wake_mt(void *ctx)
 {
@@ -42,16 +46,37 @@ static void open_side(struct side *side, uint64_t id)
 
 static void start_side(struct side *side)
 {
-    const struct beat_config config = {
-        .self = side->id,
-        .start = side->id + 100,
-        .seed = side->id,
+    const struct beat_link_config config = {
+        .is = {.self = side->id, .start = side->id + 100, .seed = side->id},
         .fd = side->fd,
         .keys = keys,
         .wake_mt = wake_mt,
         .ctx = side,
     };
-    assert_int_equal(beat_thread_start(&config, &side->thread, NULL), RC_OK);
+    struct keeper_request request;
+    struct beat_config witness = {.node = getpid()};
+    assert_int_equal(beat_link_start(&config, &side->thread, NULL), RC_OK);
+    assert_int_equal(
+        fd_message_receive(keeper_fd, &request, sizeof(request), witness.fds, BEAT_FDS, 0),
+        keeper_request_len(KEEPER_HEARTBEATS));
+    witness.is = request.heartbeats;
+    assert_int_equal(beat_thread_start(&witness, &side->in_keeper, NULL), RC_OK);
+}
+
+static void stop_side(struct side *side)
+{
+    assert_false(beat_link_is_lost(side->thread));
+    beat_link_stop(side->thread);
+    assert_true(beat_thread_has_ended(side->in_keeper));
+    beat_thread_join(side->in_keeper);
+    (void)close(side->wake_fd);
+    (void)close(side->fd);
+}
+
+static void post(struct side *side, struct beat_world *world)
+{
+    beat_link_world(side->thread, world);
+    beat_world_free(world);
 }
 
 static struct beat_world *world_of(const struct side *self, const struct side *other)
@@ -88,7 +113,7 @@ static struct beat_report *report_with(struct side *side, bool (*fits)(const str
         struct pollfd fd = {.fd = side->wake_fd, .events = POLLIN};
         assert_int_equal(poll(&fd, 1, 30000), 1);
         assert_int_equal(read(side->wake_fd, &wakes, sizeof(wakes)), sizeof(wakes));
-        struct beat_report *report = beat_thread_take_mt(side->thread);
+        struct beat_report *report = beat_link_take(side->thread);
         if (report != NULL && fits(report)) {
             return report;
         }
@@ -114,8 +139,8 @@ static void two_witnesses(void **state)
     start_side(&sides[0]);
     start_side(&sides[1]);
     for (size_t i = 0; i < 2; i++) {
-        beat_thread_world_mt(sides[i].thread, world_of(&sides[i], &sides[1 - i]));
-        beat_thread_world_mt(sides[i].thread, world_of(&sides[i], &sides[1 - i])); /* the newer */
+        post(&sides[i], world_of(&sides[i], &sides[1 - i]));
+        post(&sides[i], world_of(&sides[i], &sides[1 - i])); /* the newer */
     }
     for (size_t i = 0; i < 2; i++) {
         struct beat_report *report = report_with(&sides[i], has_tried);
@@ -124,13 +149,12 @@ static void two_witnesses(void **state)
         assert_int_equal(report->views[0].key, KEY);
         beat_report_free(report);
     }
-    beat_thread_move_mt(sides[0].thread, KEY, 2);
-    beat_thread_drain_mt(sides[0].thread, true);
+    beat_link_move(sides[0].thread, KEY, 2);
+    beat_link_drain(sides[0].thread, true);
     for (size_t i = 0; i < 2; i++) {
-        beat_thread_stop(sides[i].thread);
-        (void)close(sides[i].wake_fd);
+        stop_side(&sides[i]);
     }
-    beat_thread_stop(NULL);
+    beat_link_stop(NULL);
     beat_world_free(NULL);
     beat_report_free(NULL);
     beat_keys_free(keys);
@@ -164,8 +188,7 @@ static void strangers(void **state)
     }
     beat_report_free(report_with(&side, has_refused));
     (void)close(fd);
-    beat_thread_stop(side.thread);
-    (void)close(side.wake_fd);
+    stop_side(&side);
     beat_keys_free(keys);
 }
 
@@ -182,7 +205,7 @@ static void the_counter_passes_that_of_a_peer(void **state)
     open_side(&side, 1);
     open_side(&peer, 2);
     start_side(&side);
-    beat_thread_world_mt(side.thread, world_of(&side, &peer));
+    post(&side, world_of(&side, &peer));
     for (uint64_t turn = 0; turn < 100 && head.counter <= AHEAD; turn++) {
         uint8_t in[BEAT_DATAGRAM_MAX];
         uint8_t out[BEAT_DATAGRAM_MAX];
@@ -196,18 +219,45 @@ static void the_counter_passes_that_of_a_peer(void **state)
         assert_true(sendto(peer.fd, out, len, 0, &side.addr.sa, addr_len(&side.addr)) > 0);
     }
     assert_true(head.counter > AHEAD);
-    beat_thread_stop(side.thread);
-    (void)close(side.wake_fd);
+    stop_side(&side);
     (void)close(peer.wake_fd);
     (void)close(peer.fd);
     beat_keys_free(keys);
 }
 
+static void an_invalid_world_ends_the_thread(void **state)
+{
+    (void)state;
+    struct key_ring ring = {.count = 1, .keys = {{1, 2, 3}}};
+    struct side side;
+    keys = beat_keys_new(&ring);
+    open_side(&side, 1);
+    start_side(&side);
+    struct beat_world *world = world_of(&side, &side);
+    world->addresses[0].addr.sa.sa_family = AF_PACKET;
+    post(&side, world);
+    for (uint64_t wakes; !beat_link_is_lost(side.thread);) {
+        assert_int_equal(poll(&(struct pollfd){.fd = side.wake_fd, .events = POLLIN}, 1, 30000), 1);
+        assert_int_equal(read(side.wake_fd, &wakes, sizeof(wakes)), sizeof(wakes));
+    }
+    beat_thread_join(side.in_keeper);
+    beat_link_stop(side.thread);
+    (void)close(side.wake_fd);
+    (void)close(side.fd);
+    beat_keys_free(keys);
+}
+
 int main(void)
 {
+    int pair[2];
+    char byte;
+    assert_int_equal(socketpair(AF_UNIX, SOCK_SEQPACKET, 0, pair), 0);
+    keeper_open(pair[0]);
+    assert_int_equal(fd_message_receive(pair[1], &byte, 1, &keeper_fd, 1, 0), 1);
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(two_witnesses),
         cmocka_unit_test(strangers),
+        cmocka_unit_test(an_invalid_world_ends_the_thread),
         cmocka_unit_test(the_counter_passes_that_of_a_peer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
