@@ -65,6 +65,12 @@ X(SettingsNotApplied, SettingsNotApplied, WARNING, 0,
 X(KernelFileHidden, KernelFileHidden, WARNING, 0,
   "A node cannot read a file of the kernel that it needs.",
   "Mount `/proc` for the node, and restart it.")
+X(ConfinementIncomplete, ConfinementIncomplete, NOTICE, 0,
+  "A node has surplus capabilities, or lacks its system call filter or the Landlock that it requests.",
+  "`skeinctl cluster confinement` shows the reason.")
+X(PathRefused, PathRefused, WARNING, 0,
+  "Landlock has refused a path to a node in the last ten minutes.",
+  "Add its folder to `confinement.readPaths` or `confinement.writePaths`, and restart the node.")
 X(AccessLogLost, AccessLogLost, WARNING, 0,
   "A node loses access log lines. If it only cannot keep up, this is a notice.",
   "Repair the file, the reader or the syslog server of `log.access`.")

@@ -142,9 +142,9 @@ const struct command commands[] = {
      0, 0, cmd_export,
      "With `--backup` it needs no node. Certificates in a backup are sealed with the cluster key, "
      "which is read from `--key-file` or `/etc/skein/cluster.key`."},
-    {"cluster", HELP_CLUSTER, "[forget MEMBER...]",
-     "Show the members with their state and replication lag.", OPTION_OUTPUT, 0, 0, cmd_cluster,
-     NULL},
+    {"cluster", HELP_CLUSTER, "[confinement | forget MEMBER...]",
+     "Show the members with their state and replication lag.", OPTION_OUTPUT, 0, 1, cmd_cluster,
+     "`confinement` shows the capabilities, system call filter and Landlock of each node."},
     {"alerts", HELP_CLUSTER, "test [WEBHOOK]", "Send a test message to the receivers of alerts.",
      OPTION_OUTPUT, 1, 2, cmd_alerts,
      "Without a name, it tests every webhook of `Settings.alerts` and the heartbeat. The exit "

@@ -11,6 +11,21 @@
 
 enum { ADMIN_NAME_MAX = 64 }; /* bytes of a node's name, NUL included */
 
+/* What limits a member's process. States are "on", "off" and "unavailable". */
+struct admin_confinement {
+    bool is_known; /* false: the member has not reported it, and the other fields are unset */
+    bool is_root;
+    bool no_new_privileges;
+    uint64_t capabilities; /* bit N is the kernel's capability N */
+    const char *filter;
+    const char *landlock;
+    const char *keeper;            /* NULL: not reported */
+    char capabilities_reason[160]; /* why it has more than CAP_NET_BIND_SERVICE, or "" */
+    char filter_reason[80];        /* why it is unavailable, or "" */
+    char landlock_reason[80];
+    char refused_path[128]; /* the latest that Landlock has refused, or "" */
+};
+
 struct admin_member {
     char id[20]; /* 16 hex digits */
     char name[ADMIN_NAME_MAX];
@@ -38,6 +53,7 @@ struct admin_member {
     char disk_reason[200]; /* what is wrong with it, or "" */
     uint64_t disk_since_wall_ms; /* by that node's clock */
     char reason[256];            /* why it is not ready, or which fault it serves with; or "" */
+    struct admin_confinement confinement;
 };
 
 #endif

@@ -534,6 +534,22 @@ schemas:
       reason: {type: string, description: "Why the member is not ready, or which fault it serves with."}
       diskReason: {type: string, description: Why the member cannot write to its disk.}
       diskSince: {type: string, format: date-time, description: When the disk problem began.}
+      confinement: {$ref: "#/components/schemas/MemberConfinement"}
+  MemberConfinement:
+    description: What limits the member's process. null if the member has not reported it.
+    type: [object, "null"]
+    required: [capabilities, root, noNewPrivileges, systemCallFilter, landlock]
+    properties:
+      capabilities: {type: array, items: {type: string}, description: The Linux capabilities of the process.}
+      capabilitiesReason: {type: string, description: Why it has more than CAP_NET_BIND_SERVICE.}
+      root: {type: boolean, description: Whether it runs as root.}
+      noNewPrivileges: {type: boolean, description: Whether no_new_privs is set.}
+      systemCallFilter: {type: string, description: "The state of the node's own filter: on or unavailable."}
+      systemCallFilterReason: {type: string, description: Why the filter is unavailable.}
+      landlock: {type: string, description: "The state of Landlock: on, off or unavailable."}
+      landlockReason: {type: string, description: Why Landlock is unavailable.}
+      refusedPath: {type: string, description: The latest path that Landlock has refused.}
+      keeper: {type: string, description: "The state of the keeper process: running, not responding or lost."}
   ForgetResult:
     type: object
     required: [forgotten]

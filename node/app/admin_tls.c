@@ -8,6 +8,7 @@
 #include "node/base/file_read.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/path_refusal.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/tls/crypto.h"
@@ -45,6 +46,7 @@ static int read_text(const char *path, size_t max, char **ret_text, struct err_i
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     struct stat facts;
     if (fd < 0 || fstat(fd, &facts) != 0) {
+        path_refusal_check(path, R_OK);
         int rc = err_set(err, RC_IO, "%s: %s", path, strerror(errno));
         if (fd >= 0) {
             (void)close(fd);

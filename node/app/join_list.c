@@ -12,6 +12,7 @@
 #include "node/base/hash.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/path_refusal.h"
 #include "node/base/paths.h"
 #include "node/control/config/peers.h"
 
@@ -74,6 +75,9 @@ static void write_peers(const struct node *node, const struct buf *text)
     uint32_t suppressed = 0;
     char *path = peers_path(node);
     int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
+    if (fd < 0) {
+        path_refusal_check(path, W_OK);
+    }
     bool is_written = fd >= 0 && write(fd, text->data, text->len) == (ssize_t)text->len &&
                       ftruncate(fd, (off_t)text->len) == 0;
     if (!is_written && log_limit_pass(&limit, 1, &suppressed)) {

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
+#include "node/control/confinement/confinement.h"
 #include "node/control/failover/drain.h"
 #include "node/control/status/status.h"
 
@@ -97,6 +98,7 @@ static void fill_member(const struct node *node, const struct gossip_member *fro
     addr_format(&from->addr, ret_member->address);
     gossip_net_traffic(node->control.net, from->id, &ret_member->bytes_in, &ret_member->bytes_out);
     fill_condition(core, from->id, ret_member);
+    confinement_of(core, from->id, &ret_member->confinement);
     if (from->is_self) {
         fill_self(core, ret_member);
     } else {

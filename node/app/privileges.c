@@ -4,6 +4,7 @@
 #include "node/app/privileges.h"
 
 #include "node/base/kernel_file.h"
+#include "node/control/confinement/confinement.h"
 #include "node/keeper/link/keeper_link.h"
 #include "node/net/handoff.h"
 #include "node/proxy/io/datagram_socket.h"
@@ -39,9 +40,41 @@ static int fork_spawner(const struct settings *settings, const struct settings_r
     return keeper_fork_spawner(&config);
 }
 
+/* The keeper understands only its own version, and a pipe has no settings for a second reader. */
+static bool can_start_again(const struct settings *settings)
+{
+    struct stat running, installed, config;
+    return stat(kernel_file_path(KERNEL_FILE_PROGRAM), &running) == 0 &&
+           stat(program_path(), &installed) == 0 && running.st_dev == installed.st_dev &&
+           running.st_ino == installed.st_ino &&
+           (settings->config_path == NULL ||
+            (stat(settings->config_path, &config) == 0 && S_ISREG(config.st_mode)));
+}
+
+/*
+ * The systemd unit of 0.5 forbids capset, also to the successors of its process. The capabilities
+ * come from the ambient set there, so they end with an execve. It returns only after a failure.
+ */
+static void start_again(const struct settings *settings, int spawner_fd)
+{
+    char number[16];
+    (void)snprintf(number, sizeof(number), "%d", spawner_fd);
+    if (can_start_again(settings) && fcntl(spawner_fd, F_SETFD, 0) == 0 &&
+        setenv(SPAWNER_VARIABLE, number, 1) == 0 && handoff_keep_across_exec()) {
+        (void)execv(program_path(), settings->argv);
+    }
+}
+
 void privileges_separate(const struct settings *settings, const struct settings_resolved *resolved)
 {
-    keeper_open(fork_spawner(settings, resolved));
+    const char *inherited = getenv(SPAWNER_VARIABLE);
+    int spawner_fd =
+        inherited != NULL ? (int)strtol(inherited, NULL, 10) : fork_spawner(settings, resolved);
+    if (!confinement_drop_capabilities(settings) && inherited == NULL) {
+        start_again(settings, spawner_fd);
+    }
+    confinement_enter(settings);
+    keeper_open(spawner_fd);
     datagram_set_enlarger(
         (struct datagram_enlarger){keeper_enlarge_listener, keeper_enlarge_flow_mt});
 }

@@ -5,6 +5,7 @@
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/path_refusal.h"
 #include "node/base/timesrc.h"
 
 #include <errno.h>
@@ -60,6 +61,9 @@ int atomic_file_open(const char *path, unsigned mode, enum atomic_file_policy po
     int folder_len = slash != NULL ? (int)(slash + 1 - file.path) : 0;
     file.temporary = mem_printf("%.*s.part-XXXXXX", folder_len + TEMPORARY_STEM_MAX, file.path);
     file.fd = mkostemp(file.temporary, O_CLOEXEC);
+    if (file.fd < 0) {
+        path_refusal_check(file.temporary, W_OK);
+    }
     /* File systems without modes, such as FAT, refuse fchmod. The file then stays private. */
     if (file.fd < 0 || (updates ? !copy_owner_and_mode(file.fd, &old)
                                 : fchmod(file.fd, mode) != 0 && errno != EPERM)) {

@@ -3,6 +3,8 @@
  */
 #include "node/base/file_read.h"
 
+#include "node/base/path_refusal.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
@@ -26,6 +28,7 @@ ssize_t file_read_start(const char *path, int flags, void *out, size_t size)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | flags);
     if (fd < 0) {
+        path_refusal_check(path, R_OK);
         return FILE_OPEN_FAILED;
     }
     ssize_t len = file_read_fd(fd, out, size);

@@ -3,6 +3,8 @@
  */
 #include "node/base/log_output.h"
 
+#include "node/base/path_refusal.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -130,6 +132,9 @@ int log_output_open(const char *path, unsigned mode)
 {
     const int flags = O_CREAT | O_APPEND | O_CLOEXEC | O_NONBLOCK;
     int fd = open(path, O_WRONLY | flags, mode);
+    if (fd < 0) {
+        path_refusal_check(path, W_OK);
+    }
     /* Linux opens a FIFO without a reader only in read-write mode; see fifo(7). */
     return fd < 0 && errno == ENXIO ? open(path, O_RDWR | flags, mode) : fd;
 }

@@ -8,6 +8,7 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "node/base/path_refusal.h"
 #include "node/net/loop.h"
 #include "node/net/stream_accept.h"
 
@@ -212,6 +213,7 @@ static int bind_fd(int fd, const struct sockaddr_un *name, unsigned mode, struct
     }
     for (int attempt = 0; bind(fd, (const struct sockaddr *)name, sizeof(*name)) < 0; attempt++) {
         if (errno != EADDRINUSE) {
+            path_refusal_check(name->sun_path, W_OK);
             return err_set(err, RC_IO, "cannot listen on %s: %s", name->sun_path, strerror(errno));
         }
         if (attempt > 0) {

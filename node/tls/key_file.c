@@ -9,6 +9,7 @@
 #include "node/base/check.h"
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
+#include "node/base/path_refusal.h"
 #include "node/base/rng.h"
 #include "node/base/user_text.h"
 #include "node/tls/crypto.h"
@@ -149,6 +150,7 @@ int key_file_load(const char *path, struct key_ring *ret_ring, struct err_info *
     /* Non-blocking, so that a pipe at this path cannot hold the start. */
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (fd < 0) {
+        path_refusal_check(path, R_OK);
         return err_set(err, errno == ENOENT ? RC_NOT_FOUND : RC_IO,
                        "cannot read the key file %s: %s", path, strerror(errno));
     }

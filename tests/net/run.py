@@ -12,6 +12,7 @@ the start of the last request that was answered to the start of the first one th
 """
 
 import argparse
+import contextlib
 import json
 import os
 import signal
@@ -23,6 +24,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 # pylint: disable=wrong-import-position
 from lab import GOSSIP_PORT, HOST, TOP, VIP, VIP6, Lab, LabError, permitted  # noqa: E402
 from measure import Probe, spread  # noqa: E402
+from support.process_tree import descendants  # noqa: E402
 
 assert GOSSIP_PORT  # used by rules of the lab
 
@@ -51,7 +53,7 @@ class Skein:
 
     def __init__(self, lab):
         self.lab = lab
-        self.faults = FAULTS
+        self.faults = FAULTS | KEEPER_FAULTS
         lab.start_routers()
 
     def whole(self):
@@ -211,6 +213,32 @@ def fault_stop(s):
     return s.result(owner, start, (alone, first - healed if first else float("inf")))
 
 
+def fault_kill_keeper(s):
+    """SIGKILL of the keeper alone. The node replaces it, and may take the address again."""
+    owner = s.settle()
+    start = time.monotonic()
+    keeper, = descendants(owner.process.pid, "skein-keeper")
+    os.kill(keeper, signal.SIGKILL)
+    s.lab.until("the keeper is replaced", lambda: set(descendants(owner.process.pid, "skein-keeper")) - {keeper}, 60.0)
+    s.one_owner(time.monotonic())
+    s.served_again(start)
+    return s.result(owner, start)
+
+
+def fault_stop_keeper(s):
+    """SIGSTOP of the keeper alone, until another node has the address."""
+    owner = s.settle()
+    start = time.monotonic()
+    keeper, = descendants(owner.process.pid, "skein-keeper")
+    os.kill(keeper, signal.SIGSTOP)
+    s.taken_over(owner)
+    s.served_again(start)
+    with contextlib.suppress(ProcessLookupError):  # the node replaces it after five seconds
+        os.kill(keeper, signal.SIGCONT)
+    s.one_owner(time.monotonic())
+    return s.result(owner, start)
+
+
 def fault_term(s):
     """SIGTERM."""
     owner = s.settle()
@@ -280,9 +308,11 @@ def fault_partition(s):
 
 FAULTS = {"cut": fault_cut, "kill": fault_kill, "stop": fault_stop, "term": fault_term, "long": fault_long,
           "gossip": fault_gossip, "partition": fault_partition}
+KEEPER_FAULTS = {"kill-keeper": fault_kill_keeper, "stop-keeper": fault_stop_keeper}
 
 # What another owner must follow (True), must not (False), or may (None), however slow the machine.
-TAKEN = {"cut": True, "kill": True, "term": True, "long": True, "gossip": None, "stop": None, "partition": None}
+TAKEN = {"cut": True, "kill": True, "term": True, "long": True, "gossip": None, "stop": None, "partition": None,
+         "kill-keeper": None, "stop-keeper": True}
 
 
 # ---- longer ones ----

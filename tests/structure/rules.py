@@ -21,7 +21,7 @@ TOP_LEVEL = {
 
 LEVEL = {
     "node/base": 0,
-    "node/place": 1,
+    "node/confine": 1, "node/place": 1,
     "proto": 1, "gossip/core": 1, "node/http": 1, "node/tls": 1, "node/auth": 1,
     "node/net": 2,
     "store": 3, "gossip/net": 3, "node/proxy": 3, "node/health": 3, "node/vip": 3, "admin/import": 3,
@@ -38,7 +38,7 @@ LAYERS = {
                    "filter cache auth limits", "upstream", "client", "tcp", "udp", "quic"),
     "node/control": ("module", "cluster", "config", "compile", "routing", "ownership", "status", "explain", "failover",
                      "keys", "impact", "history", "conflicts", "writes", "purge", "bans", "traffic", "guard", "crash",
-                     "acme", "limits", "oidc", "policy", "join", "problems", "incidents"),
+                     "acme", "limits", "oidc", "policy", "join", "confinement", "problems", "incidents"),
 }
 
 # Files that lie in the folder of their feature, but follow the rules of another layer.
@@ -58,6 +58,7 @@ FEATURE_UNITS = ("proto", "node/proxy", "node/control", "admin/cli", "admin/serv
 # What a unit may include besides its own files. Nobody may include what is not below it (LEVEL).
 ALLOWED = {
     "node/base": set(),
+    "node/confine": {"node/base"},
     "node/place": {"node/base"},
     "proto": {"node/base"},
     "gossip/core": {"node/base"},
@@ -71,7 +72,7 @@ ALLOWED = {
     "node/health": {"node/base", "node/http", "node/net", "node/tls"},
     "node/vip": {"node/base", "node/tls"},
     "node/keeper": {"node/base", "node/tls", "node/net", "node/vip"},
-    "node/waf": {"node/base", "proto", "node/http", "node/net"},
+    "node/waf": {"node/base", "node/confine", "proto", "node/http", "node/net"},
     "admin/server": {"node/base", "proto", "node/http", "node/tls", "node/net"},
     # The last three are for what is done without a node: restoring a backup, and exporting from one.
     "admin/cli": {"node/base", "proto", "node/http", "node/tls", "node/net", "admin/import",
@@ -93,6 +94,7 @@ LIBRARY_HEADERS = {
     r"zstd\.h": {"node/base", "node/proxy", "node/control"},
     r"apr_.*": {"node/auth"},
     r"pcre2\.h": {"node/base"},
+    r"seccomp\.h": {"node/confine"},
     r"sqlite3\.h": {"store"},
     r"(google/)?protobuf-c/.*": {"proto", "gossip/net", "admin/server", "admin/cli", "node/control", "node/app"},
     r"jansson\.h": {"node/auth", "proto", "admin/import", "admin/server", "admin/cli", "admin/kube", "node/control", "node/app"},

@@ -5,6 +5,7 @@
 #include "admin/cli/cli.h"
 #include "admin/cli/commands/commands.h"
 
+#include "admin/cli/commands/cluster_confinement.h"
 #include "admin/cli/table.h"
 #include "admin/cli/terminal.h"
 #include "node/base/atomic_file.h"
@@ -319,6 +320,10 @@ static int refresh_members(struct cli *cli, json_t **answer, uint64_t *ret_confi
 
 int cmd_cluster(struct cli *cli)
 {
+    bool shows_confinement = cli->args.word_count > 1;
+    if (shows_confinement && strcmp(cli->args.words[1], "confinement") != 0) {
+        return cli_fail(cli, CLI_USAGE, "usage: skeinctl cluster [confinement | forget MEMBER...]");
+    }
     json_t *answer;
     int code = cli_get(cli, "/v1/cluster", &answer);
     uint64_t confirm_ms = UINT64_MAX;
@@ -327,6 +332,10 @@ int cmd_cluster(struct cli *cli)
     }
     if (answer != NULL && (cli->args.output == OUTPUT_JSON || cli->args.output == OUTPUT_YAML)) {
         cli_print(cli, answer, cli->args.output);
+    } else if (answer != NULL && shows_confinement) {
+        json_t *members = members_by_name(answer);
+        cluster_print_confinement(cli, members);
+        json_decref(members);
     } else if (answer != NULL) {
         print_cluster(cli, answer, confirm_ms);
     }

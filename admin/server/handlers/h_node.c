@@ -3,6 +3,7 @@
  */
 #include "admin/server/server.h"
 
+#include "admin/server/handlers/member_confinement.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 
@@ -58,6 +59,7 @@ static json_t *member_json(const struct admin_member *member)
         (void)json_object_set_new(json, "reason", problem_string(member->reason));
     }
     put_disk(member, json);
+    (void)json_object_set_new(json, "confinement", member_confinement_json(&member->confinement));
     return json;
 }
 

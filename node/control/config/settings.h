@@ -84,6 +84,10 @@ struct settings {
     char *outbound_proxy; /* "": none */
     struct text_list outbound_no_proxy;
 
+    char *landlock; /* "true" or "false" */
+    struct text_list landlock_read_paths;
+    struct text_list landlock_write_paths;
+
     char *log_level;
     char *log_format;
     char *log_access;

@@ -172,11 +172,36 @@ static int resolve_address_policy(const struct settings *settings,
     return RC_OK;
 }
 
+/* A missing path is not an error, so that a late mount cannot keep the node from starting. */
+static int check_paths(const char *name, const struct text_list *paths, struct err_info *err)
+{
+    for (size_t i = 0; i < paths->count; i++) {
+        const char *path = paths->items[i];
+        if (path[0] != '/') {
+            return err_set(err, RC_INVALID, "%s: \"%.200s\" is not an absolute path", name, path);
+        }
+        if (access(path, F_OK) != 0 && errno != EACCES) {
+            log_warn("a path gets no Landlock rule",
+                     "setting=%s path=\"%s\" reason=\"%s\" next=\"%s\"", name, path,
+                     strerror(errno), "create it before the node starts, or list its folder");
+        }
+    }
+    return RC_OK;
+}
+
 struct address_policy settings_address_policy(const struct settings *settings,
                                               const struct settings_resolved *resolved)
 {
     return (struct address_policy){resolved->vip_networks, settings->vip_networks.count,
                                    settings->vip_interfaces.items, settings->vip_interfaces.count};
+}
+
+static int check_confinement(const struct settings *settings, struct err_info *err)
+{
+    int rc = check_paths("confinement.readPaths", &settings->landlock_read_paths, err);
+    return rc != RC_OK
+               ? rc
+               : check_paths("confinement.writePaths", &settings->landlock_write_paths, err);
 }
 
 static int resolve_log(const struct settings *settings, struct settings_resolved *resolved,
@@ -387,6 +412,7 @@ int settings_resolve(const struct settings *settings, struct settings_resolved *
     rc = rc != RC_OK ? rc : check_profile(settings, err);
     rc = rc != RC_OK ? rc : check_commands(settings, err);
     rc = rc != RC_OK ? rc : resolve_address_policy(settings, &resolved, err);
+    rc = rc != RC_OK ? rc : check_confinement(settings, err);
     rc = rc != RC_OK ? rc : resolve_log(settings, &resolved, err);
     for (size_t i = 0; rc == RC_OK && i < settings->listen_http.count; i++) {
         rc = parse_one("listen.http", settings->listen_http.items[i], &resolved.http[i], err);

@@ -136,6 +136,14 @@ const struct setting settings_table[] = {
     {"outbound.noProxy", SETTING_LIST, FIELD(outbound_no_proxy), "", NULL,
      "Hosts that the node contacts without `outbound.proxy`. A domain includes the names below it, "
      "and an address or CIDR matches URLs that contain an IP address."},
+    {"confinement.landlock", SETTING_SWITCH, FIELD(landlock), "false", NULL,
+     "Limit the node to the files that its settings name and those of the system that it needs. "
+     "A kernel without Landlock still serves."},
+    {"confinement.readPaths", SETTING_LIST, FIELD(landlock_read_paths), "", NULL,
+     "Further files and folders that the node may read under Landlock, as absolute paths."},
+    {"confinement.writePaths", SETTING_LIST, FIELD(landlock_write_paths), "", NULL,
+     "Further files and folders that the node may read and write under Landlock, as absolute "
+     "paths."},
     {"tls.keyLog", SETTING_OPTIONAL, FIELD(tls_key_log), "", NULL,
      "File that receives TLS session secrets in NSS key log format, for debugging."},
     {"log.level", SETTING_KEYWORD, FIELD(log_level), "info", NULL,

@@ -42,6 +42,7 @@
     X(list_parts)                                                                                  \
     X(bans)                                                                                        \
     X(cert_checks)                                                                                 \
+    X(confinement)                                                                                 \
     X(problems) /* collects the findings after the ticks of the rows above */                      \
     X(incidents)                                                                                   \
     X(writes) /* responds to writers once the rows above have applied their writes */              \

@@ -8,6 +8,7 @@
 #include "node/base/ascii.h"
 #include "node/base/buf.h"
 #include "node/base/mem.h"
+#include "node/base/path_refusal.h"
 #include "node/base/timesrc.h"
 
 #include <ctype.h>
@@ -15,6 +16,7 @@
 #include <resolv.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 enum { REFRESH_MS = 1000, WORDS_BYTES_MAX = 64 * 1024, WORD_BYTES = 260 };
 
@@ -89,13 +91,22 @@ void name_sources_read(struct name_sources *sources, FILE *hosts, FILE *nsswitch
     dns_search_read(&sources->search, resolv_conf);
 }
 
+static FILE *open_source(const char *path)
+{
+    FILE *file = fopen(path, "re");
+    if (file == NULL) {
+        path_refusal_check(path, R_OK);
+    }
+    return file;
+}
+
 void name_sources_refresh(struct name_sources *sources)
 {
     if (time_mono_ms() < sources->expiry_ms) {
         return;
     }
-    FILE *files[] = {fopen("/etc/hosts", "re"), fopen("/etc/nsswitch.conf", "re"),
-                     fopen("/etc/resolv.conf", "re")};
+    FILE *files[] = {open_source("/etc/hosts"), open_source("/etc/nsswitch.conf"),
+                     open_source("/etc/resolv.conf")};
     name_sources_read(sources, files[0], files[1], files[2]);
     for (size_t i = 0; i < ARRAY_LEN(files); i++) {
         if (files[i] != NULL) {

@@ -44,6 +44,11 @@ static bool start_loopback(void)
 
 void sandbox_enter(void)
 {
+    sandbox_enter_with(0);
+}
+
+void sandbox_enter_with(unsigned capabilities)
+{
     bool isolated = (unshare(CLONE_NEWNET | CLONE_NEWNS) == 0 || enter_user_namespace()) &&
                     mount("none", "/", "none", MS_REC | MS_PRIVATE, NULL) == 0 &&
                     mount("tmpfs", "/run", "tmpfs", 0, "mode=700") == 0 && start_loopback();
@@ -57,6 +62,7 @@ void sandbox_enter(void)
     struct __user_cap_data_struct kept[_LINUX_CAPABILITY_U32S_3] = {0};
     ASSERT(syscall(SYS_capget, &header, held) == 0);
     /* Under sudo, the corpus may be in another user's private home folder. */
-    kept[0].effective = kept[0].permitted = held[0].permitted & (1U << CAP_DAC_READ_SEARCH);
+    kept[0].effective = kept[0].permitted =
+        held[0].permitted & (1U << CAP_DAC_READ_SEARCH | capabilities);
     ASSERT(syscall(SYS_capset, &header, kept) == 0);
 }

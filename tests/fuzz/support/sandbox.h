@@ -13,4 +13,7 @@
  */
 void sandbox_enter(void);
 
+/* The same, but it keeps these capabilities too, as bits. */
+void sandbox_enter_with(unsigned capabilities);
+
 #endif

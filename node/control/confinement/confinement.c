@@ -1,0 +1,144 @@
+/*
+ * Publishes what limits this node's process, reads that of other members, and reports the gaps.
+ */
+#include "node/control/confinement/confinement.h"
+
+#include "admin/server/member.h"
+#include "gossip/net/gossip_net.h"
+#include "node/base/mem.h"
+#include "node/base/path_refusal.h"
+#include "node/base/timesrc.h"
+#include "node/confine/confine.h"
+#include "node/control/cluster/facts.h"
+#include "node/control/config/settings.h"
+#include "node/control/module/findings.h"
+#include "node/control/module/module.h"
+#include "proto/facts.pb-c.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { REFUSAL_MS = 10 * 60000 };
+
+#define COPY_TEXT(field, text) copy_text(field, sizeof(field), text)
+
+struct confinement {
+    const struct control *control;
+    struct confine_status status; /* it cannot change after the start */
+};
+
+static void copy_text(char *out, size_t size, const char *text)
+{
+    (void)snprintf(out, size, "%s", text != NULL ? text : "");
+}
+
+static void publish(const struct confinement *confinement, enum confinement_keeper keeper)
+{
+    const struct confine_status *status = &confinement->status;
+    struct gossip *core = confinement->control->core;
+    struct admin_confinement texts; /* its sizes keep the fact below FACT_VALUE_MAX */
+    const struct path_refusal refusal = path_refusal_latest();
+    COPY_TEXT(texts.capabilities_reason, status->surplus_reason);
+    COPY_TEXT(texts.filter_reason, status->filter.reason);
+    COPY_TEXT(texts.landlock_reason, status->landlock.reason);
+    COPY_TEXT(texts.refused_path, refusal.path);
+    Skein__Facts__ConfinementFact fact = SKEIN__FACTS__CONFINEMENT_FACT__INIT;
+    fact.has_capabilities = fact.has_filter = fact.has_landlock = fact.has_keeper = true;
+    fact.capabilities = status->capabilities;
+    fact.has_root = fact.root = status->is_root;
+    fact.has_no_new_privileges = fact.no_new_privileges = status->no_new_privileges;
+    fact.filter = status->filter.state;
+    fact.landlock = status->landlock.state;
+    fact.keeper = keeper;
+    fact.capabilities_reason = texts.capabilities_reason;
+    fact.filter_reason = texts.filter_reason;
+    fact.landlock_reason = texts.landlock_reason;
+    fact.refused_path = texts.refused_path;
+    uint8_t value[FACT_VALUE_MAX];
+    _Static_assert(sizeof(texts) + 16 <= sizeof(value), "the fact has room for the texts");
+    size_t len = skein__facts__confinement_fact__pack(&fact, value);
+    const void *old;
+    size_t old_len;
+    if (!gossip_fact_find(core, gossip_member_at(core, 0)->id, FACT_CONFINEMENT, "", 0, &old,
+                          &old_len) ||
+        old_len != len || memcmp(old, value, len) != 0) {
+        int rc UNUSED = /* the next tick tries again */
+            gossip_fact_set(core, FACT_CONFINEMENT, "", 0, value, len, gossip_net_now());
+    }
+}
+
+static void confinement_tick(void *self, struct control *control UNUSED)
+{
+    publish(self, CONFINEMENT_KEEPER_UNKNOWN);
+}
+
+static const char *state_name(uint32_t state)
+{
+    static const char *const names[] = {
+        [CONFINE_OFF] = "off", [CONFINE_ON] = "on", [CONFINE_UNAVAILABLE] = "unavailable"};
+    return state < ARRAY_LEN(names) ? names[state] : "unknown";
+}
+
+void confinement_of(const struct gossip *core, uint64_t member,
+                    struct admin_confinement *ret_confinement)
+{
+    static const char *const keepers[] = {[CONFINEMENT_KEEPER_RUNNING] = "running",
+                                          [CONFINEMENT_KEEPER_NOT_RESPONDING] = "not responding",
+                                          [CONFINEMENT_KEEPER_LOST] = "lost"};
+    Skein__Facts__ConfinementFact *fact = fact_unpack(core, member, FACT_CONFINEMENT, "", 0,
+                                                      &skein__facts__confinement_fact__descriptor);
+    *ret_confinement = (struct admin_confinement){.is_known = fact != NULL};
+    if (fact == NULL) {
+        return;
+    }
+    ret_confinement->is_root = fact->root;
+    ret_confinement->no_new_privileges = fact->no_new_privileges;
+    ret_confinement->capabilities = fact->capabilities;
+    ret_confinement->filter = state_name(fact->filter);
+    ret_confinement->landlock = state_name(fact->landlock);
+    ret_confinement->keeper = fact->keeper < ARRAY_LEN(keepers) ? keepers[fact->keeper] : NULL;
+    COPY_TEXT(ret_confinement->capabilities_reason, fact->capabilities_reason);
+    COPY_TEXT(ret_confinement->filter_reason, fact->filter_reason);
+    COPY_TEXT(ret_confinement->landlock_reason, fact->landlock_reason);
+    COPY_TEXT(ret_confinement->refused_path, fact->refused_path);
+    skein__facts__confinement_fact__free_unpacked(fact, NULL);
+}
+
+static void confinement_problems(void *self, struct findings *findings)
+{
+    const struct confinement *confinement = self;
+    const struct confine_status *status = &confinement->status;
+    struct problem_finding finding = {.code = PROBLEM_ConfinementIncomplete,
+                                      .kind = "Node",
+                                      .subject = confinement->control->settings->node_name};
+    if (status->has_surplus) {
+        findings_add(findings, &finding, "it keeps surplus capabilities: %s",
+                     status->surplus_reason);
+    } else if (status->filter.state == CONFINE_UNAVAILABLE) {
+        findings_add(findings, &finding, "it has no system call filter (%s)",
+                     status->filter.reason);
+    } else if (status->landlock.state == CONFINE_UNAVAILABLE) {
+        findings_add(findings, &finding, "Landlock is not in force (%s)", status->landlock.reason);
+    }
+    const struct path_refusal refusal = path_refusal_latest();
+    if (refusal.path[0] != '\0' && time_mono_ms() < refusal.at_ms + REFUSAL_MS) {
+        finding.code = PROBLEM_PathRefused;
+        findings_add(findings, &finding, "Landlock refused %s; add its folder to %s", refusal.path,
+                     refusal.setting);
+    }
+}
+
+static int confinement_start(struct control *control, struct err_info *err UNUSED)
+{
+    control->confinement = mem_new(sizeof(struct confinement));
+    control->confinement->control = control;
+    confine_status(&control->confinement->status);
+    return RC_OK;
+}
+
+MODULE(confinement) = {
+    .start = confinement_start,
+    .tick = confinement_tick,
+    .problems = confinement_problems,
+    .free = mem_free,
+};
