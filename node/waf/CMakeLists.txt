@@ -1,4 +1,4 @@
-skein_unit(node_waf CONVERSION LINK node_base proto node_http node_net PkgConfig::modsecurity ${CMAKE_DL_LIBS})
+skein_unit(node_waf CONVERSION LINK node_base node_confine proto node_http node_net PkgConfig::modsecurity ${CMAKE_DL_LIBS})
 target_sources(node_waf PRIVATE engine.cc)
 # The C headers have designated initializers, an extension in C++17.
 set_source_files_properties(engine.cc PROPERTIES COMPILE_OPTIONS "-std=gnu++17;-Wno-pedantic")

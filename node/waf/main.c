@@ -5,6 +5,7 @@
 #include "node/base/log_output.h"
 #include "node/net/listener.h"
 #include "node/net/loop.h"
+#include "node/waf/confinement.h"
 #include "node/waf/rules.h"
 #include "node/waf/server.h"
 
@@ -95,6 +96,7 @@ static int serve(const struct waf_options *options)
     setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
     (void)signal(SIGPIPE, SIG_IGN);
     log_setup(LOG_LEVEL_INFO, options->log_json, "skein-waf");
+    waf_confine_server(options->rules);
     log_output_start();
     kernel_file_log_if_hidden(KERNEL_FILE_OOM_SCORE);
     uv_loop_t loop;

@@ -6,6 +6,7 @@
 #include "node/base/kernel_file.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/waf/confinement.h"
 #include "node/waf/request.h"
 #include "node/waf/rules.h"
 
@@ -132,6 +133,7 @@ static int run_worker(struct waf_engine *engine)
     sigaction(SIGALRM, &action, NULL);
     prctl(PR_SET_NAME, "skein-waf-check");
     limit_memory();
+    waf_confine_worker();
     struct waf_reply reply = {0};
     long first_peak_kib = 0;
     uint32_t len;
@@ -169,6 +171,7 @@ int waf_loader_run(const char *folder)
         log_error("cannot load the rules", "error=\"%s\"", err.text);
         _exit(2); /* without a leak check: the parser leaks after an error */
     }
+    waf_confine_loader();
     size_t count = waf_engine_rule_count(engine);
     if (send(WAF_LOADER_FD, &count, sizeof(count), MSG_NOSIGNAL) < 0) {
         return 1;
