@@ -8,6 +8,7 @@ x-node: &node
     keygen: {condition: service_completed_successfully}
   environment: &environment
     SKEIN_CLUSTER_JOIN: r1:7946,r2:7946,r3:7946
+    SKEIN_CONFINEMENT_LANDLOCK: "true"
   healthcheck:
     test: [CMD, curl, -sS, --fail-with-body, --unix-socket, /var/lib/skein/admin.sock, "http://localhost/readyz"]
     interval: 5s

@@ -46,6 +46,9 @@ admin:
   #   clientCa: /etc/skein/operators-ca.pem   # also accept client certificates from this CA
   #   clientRole: viewer                      # viewer | editor | admin
 
+confinement:
+  landlock: true                    # limit the files that the node can open
+
 log:
   level: info                       # debug | info | warn | error
   format: json                      # json | text

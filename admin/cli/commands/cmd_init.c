@@ -271,8 +271,8 @@ static int format_settings(struct node_setup *setup, const char *key_path)
         json_pack("{s:s, s:s, s:s*, s:O, s:s}", "bind", addr_format(&setup->bind, text), "beatBind",
                   second, "advertise", *setup->advertise != '\0' ? setup->advertise : NULL, "join",
                   setup->peers, "keyFile", key_path);
-    json_t *settings =
-        json_pack("{s:o, s:o, s:o}", "node", node, "listen", listen, "cluster", cluster);
+    json_t *settings = json_pack("{s:o, s:o, s:o, s:{s:b}}", "node", node, "listen", listen,
+                                 "cluster", cluster, "confinement", "landlock", true);
     if (settings == NULL) {
         return cli_fail(setup->cli, CLI_USAGE, "a path is not valid UTF-8");
     }
