@@ -38,7 +38,7 @@ endfunction()
 
 # The programs that the process tests run, and those of all tests without the label "scale".
 add_custom_target(process_tests DEPENDS skeind skeinctl skein-kube proxy_driver disk_faults
-  library_faults nss_fixed lock_out link_relay netprobe steer_driver paced steps turn_times)
+  library_faults forbidden_calls nss_fixed lock_out link_relay netprobe steer_driver paced steps turn_times)
 if(TARGET skein-waf)
   add_dependencies(process_tests skein-waf)
 endif()
