@@ -68,6 +68,9 @@ X(KernelFileHidden, KernelFileHidden, WARNING, 0,
 X(ConfinementIncomplete, ConfinementIncomplete, NOTICE, 0,
   "A node has surplus capabilities, or lacks its system call filter or the Landlock that it requests.",
   "`skeinctl cluster confinement` shows the reason.")
+X(KeeperFailed, KeeperFailed, WARNING, 0,
+  "A node has no working keeper, so it holds no virtual address, runs no command and cannot upgrade in place. It is a notice for an hour after a replacement, and while none is possible.",
+  "Follow the message. Look for an OOM kill or a signal in the system's log.")
 X(PathRefused, PathRefused, WARNING, 0,
   "Landlock has refused a path to a node in the last ten minutes.",
   "Add its folder to `confinement.readPaths` or `confinement.writePaths`, and restart the node.")

@@ -10,6 +10,7 @@
 
 #include <poll.h>
 #include <pthread.h>
+#include <stdatomic.h>
 
 enum { KEEPER_JOBS_MAX = 16, KEEPER_SURVEYS_MAX = 16, KEEPER_OBSERVERS_MAX = 32 };
 

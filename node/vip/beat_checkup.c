@@ -215,7 +215,7 @@ static void run_round(struct beat_thread *thread, const struct beat_place *place
     count_pauses(checkup, thread->now_ms);
     checkup->serial++;
     checkup->due_ms = thread->now_ms + period_ms / 2 +
-                      hash_mix64(thread->config.seed + checkup->serial) % period_ms;
+                      hash_mix64(thread->config.is.seed + checkup->serial) % period_ms;
     beat_rules_lay_out(thread, place, item, &layout);
     item->share->local.health.mtu = steer_link_mtu(&thread->steers, place->at.ifindex);
     test_link(thread, item, &layout);

@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/vip/steer_int.h"
 
+#include <errno.h>
 #include <linux/netlink.h>
 #include <string.h>
 #include <unistd.h>

@@ -6,6 +6,7 @@
 #include "admin/server/member.h"
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"
+#include "node/base/metrics_text.h"
 #include "node/base/path_refusal.h"
 #include "node/base/timesrc.h"
 #include "node/confine/confine.h"
@@ -13,12 +14,13 @@
 #include "node/control/config/settings.h"
 #include "node/control/module/findings.h"
 #include "node/control/module/module.h"
+#include "node/keeper/link/keeper_link.h"
 #include "proto/facts.pb-c.h"
 
 #include <stdio.h>
 #include <string.h>
 
-enum { REFUSAL_MS = 10 * 60000 };
+enum { REFUSAL_MS = 10 * 60000, REPLACEMENT_MS = 60 * 60000 };
 
 #define COPY_TEXT(field, text) copy_text(field, sizeof(field), text)
 
@@ -69,7 +71,11 @@ static void publish(const struct confinement *confinement, enum confinement_keep
 
 static void confinement_tick(void *self, struct control *control UNUSED)
 {
-    publish(self, CONFINEMENT_KEEPER_UNKNOWN);
+    static const enum confinement_keeper states[] = {[KEEPER_LOST] = CONFINEMENT_KEEPER_LOST,
+                                                     [KEEPER_RUNNING] = CONFINEMENT_KEEPER_RUNNING,
+                                                     [KEEPER_SILENT] =
+                                                         CONFINEMENT_KEEPER_NOT_RESPONDING};
+    publish(self, states[keeper_status().state]);
 }
 
 static const char *state_name(uint32_t state)
@@ -104,6 +110,37 @@ void confinement_of(const struct gossip *core, uint64_t member,
     skein__facts__confinement_fact__free_unpacked(fact, NULL);
 }
 
+static void find_keeper(const char *node, struct findings *findings)
+{
+    const struct keeper_status keeper = keeper_status();
+    struct problem_finding finding = {
+        .code = PROBLEM_KeeperFailed, .kind = "Node", .subject = node};
+    if (keeper.state != KEEPER_RUNNING) {
+        findings_add(findings, &finding, "its keeper %s; %s",
+                     keeper.state == KEEPER_LOST ? "has ended" : "does not respond",
+                     keeper.has_spawner ? "the node is replacing it" : "restart the node");
+        return;
+    }
+    finding.severity = SEVERITY_NOTICE;
+    if (!keeper.has_spawner) {
+        findings_add(findings, &finding,
+                     "skein-spawner has ended, so its keeper cannot be replaced; upgrade the node "
+                     "in place");
+    } else if (keeper.replacements > 0 && time_mono_ms() < keeper.replaced_ms + REPLACEMENT_MS) {
+        findings_add(findings, &finding, "it has replaced its keeper, which had ended or hung");
+    }
+}
+
+static void confinement_metrics(const void *self UNUSED, struct buf *out)
+{
+    const struct keeper_status keeper = keeper_status();
+    text_gauge(out, "skein_keeper_up", "1 while this node's keeper runs and responds.",
+               keeper.state == KEEPER_RUNNING);
+    text_counter(out, "skein_keeper_replacements_total",
+                 "Times that this node replaced a keeper that had ended or hung.",
+                 keeper.replacements);
+}
+
 static void confinement_problems(void *self, struct findings *findings)
 {
     const struct confinement *confinement = self;
@@ -120,6 +157,7 @@ static void confinement_problems(void *self, struct findings *findings)
     } else if (status->landlock.state == CONFINE_UNAVAILABLE) {
         findings_add(findings, &finding, "Landlock is not in force (%s)", status->landlock.reason);
     }
+    find_keeper(finding.subject, findings);
     const struct path_refusal refusal = path_refusal_latest();
     if (refusal.path[0] != '\0' && time_mono_ms() < refusal.at_ms + REFUSAL_MS) {
         finding.code = PROBLEM_PathRefused;
@@ -140,5 +178,6 @@ MODULE(confinement) = {
     .start = confinement_start,
     .tick = confinement_tick,
     .problems = confinement_problems,
+    .metrics = confinement_metrics,
     .free = mem_free,
 };
