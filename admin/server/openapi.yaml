@@ -534,7 +534,7 @@ schemas:
       reason: {type: string, description: "Why the member is not ready, or which fault it serves with."}
       diskReason: {type: string, description: Why the member cannot write to its disk.}
       diskSince: {type: string, format: date-time, description: When the disk problem began.}
-      confinement: {$ref: "#/components/schemas/MemberConfinement"}
+      confinement: {$ref: "#/components/schemas/MemberConfinement", description: What limits the member's process.}
   MemberConfinement:
     description: What limits the member's process. null if the member has not reported it.
     type: [object, "null"]

@@ -172,18 +172,19 @@ static int resolve_address_policy(const struct settings *settings,
     return RC_OK;
 }
 
-/* A missing path is not an error, so that a late mount cannot keep the node from starting. */
-static int check_paths(const char *name, const struct text_list *paths, struct err_info *err)
+/* A rule of Landlock binds to a file that exists. */
+static int check_paths(const char *name, const struct text_list *paths, bool must_exist,
+                       struct err_info *err)
 {
     for (size_t i = 0; i < paths->count; i++) {
         const char *path = paths->items[i];
         if (path[0] != '/') {
             return err_set(err, RC_INVALID, "%s: \"%.200s\" is not an absolute path", name, path);
         }
-        if (access(path, F_OK) != 0 && errno != EACCES) {
-            log_warn("a path gets no Landlock rule",
-                     "setting=%s path=\"%s\" reason=\"%s\" next=\"%s\"", name, path,
-                     strerror(errno), "create it before the node starts, or list its folder");
+        if (must_exist && access(path, F_OK) != 0 && errno != EACCES) {
+            return err_set(err, RC_INVALID,
+                           "%s: cannot use %.200s: %s; create it, or list its folder", name, path,
+                           strerror(errno));
         }
     }
     return RC_OK;
@@ -198,10 +199,11 @@ struct address_policy settings_address_policy(const struct settings *settings,
 
 static int check_confinement(const struct settings *settings, struct err_info *err)
 {
-    int rc = check_paths("confinement.readPaths", &settings->landlock_read_paths, err);
+    bool is_on = strcmp(settings->landlock, "true") == 0;
+    int rc = check_paths("confinement.readPaths", &settings->landlock_read_paths, is_on, err);
     return rc != RC_OK
                ? rc
-               : check_paths("confinement.writePaths", &settings->landlock_write_paths, err);
+               : check_paths("confinement.writePaths", &settings->landlock_write_paths, is_on, err);
 }
 
 static int resolve_log(const struct settings *settings, struct settings_resolved *resolved,

@@ -200,5 +200,6 @@ def test_the_modes_of_a_file_are_not_blamed_on_landlock(node, tmp_path):
 def test_the_lists_of_paths_are_checked(node, tmp_path):
     relative = run_skeind(*node.arguments(), "--check", "--confinement.readPaths", "certs")
     assert relative.returncode == 64 and 'confinement.readPaths: "certs" is not an absolute path' in relative.stderr
-    missing = run_skeind(*node.arguments(), "--check", "--confinement.writePaths", str(tmp_path / "none"))
-    assert missing.returncode == 0 and "gets no Landlock rule" in missing.stderr
+    missing = run_skeind(*node.arguments(), "--check", "--confinement.landlock", "true",
+                         "--confinement.writePaths", str(tmp_path / "none"))
+    assert missing.returncode == 64 and "create it, or list its folder" in missing.stderr
