@@ -93,7 +93,8 @@ static struct h1_span span_of(size_t begin, size_t end)
 
 /* Offset of the first byte in [at, end) that no target holds, or of a '?'; else end. The version
  * and a line end follow, so eleven bytes more may be read. */
-static inline size_t skip_target(const char *bytes, size_t at, size_t end)
+static inline __attribute__((always_inline)) size_t skip_target(const char *bytes, size_t at,
+                                                                size_t end)
 {
 #ifdef __SSE2__
     for (; at < end && end + 11 - at >= 16; at += 16) {

@@ -26,15 +26,19 @@ static char *put_decimal(char *at, uint64_t number)
                                 "25262728293031323334353637383940414243444546474849"
                                 "50515253545556575859606162636465666768697071727374"
                                 "75767778798081828384858687888990919293949596979899";
-    char digits[DECIMAL_MAX], *begin = digits + sizeof(digits);
-    for (; number >= 100; number /= 100) {
-        begin -= 2;
-        memcpy(begin, pairs + number % 100 * 2, 2);
+    char *end = at + 1;
+    for (uint64_t limit = 1, tens = number / 10; limit <= tens; limit *= 10) {
+        end++;
     }
-    begin -= 2;
-    memcpy(begin, pairs + number * 2, 2);
-    begin += number < 10;
-    return h1_put(at, begin, (size_t)(digits + sizeof(digits) - begin));
+    for (char *pair = end; number >= 10; number /= 100) {
+        pair -= 2;
+        memcpy(pair, pairs + number % 100 * 2, 2);
+        if (pair == at) {
+            return end;
+        }
+    }
+    *at = (char)('0' + number);
+    return end;
 }
 
 static char *put_content_length(char *at, uint64_t length)

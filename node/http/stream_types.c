@@ -47,13 +47,11 @@ bool http_names_stream_type(const struct http_message *message, enum h1_name nam
     return false;
 }
 
-bool http_accepts_events(const struct http_message *request)
+/* Out of line, so that the usual short Accept costs no call. */
+static __attribute__((noinline)) bool mentions_stream(const struct http_message *request,
+                                                      const struct h1_field *field)
 {
     static const char suffix[] = "-stream";
-    const struct h1_field *field = h1_find(request->head, H1_ACCEPT);
-    if (field == NULL || field->value.len < strlen("text/event-stream")) {
-        return false;
-    }
     const char *end = request->bytes + field->value.off + field->value.len;
     for (const char *at = end - field->value.len;
          (at = memchr(at, '-', (size_t)(end - at))) != NULL; at++) {
@@ -62,4 +60,11 @@ bool http_accepts_events(const struct http_message *request)
         }
     }
     return false;
+}
+
+bool http_accepts_events(const struct http_message *request)
+{
+    const struct h1_field *field = h1_find(request->head, H1_ACCEPT);
+    return field != NULL && field->value.len >= strlen("text/event-stream") &&
+           mentions_stream(request, field);
 }

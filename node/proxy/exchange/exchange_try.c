@@ -275,7 +275,8 @@ void exchange_watch_end(struct exchange *exchange)
     response_watch_answer(&exchange->watch, outcome, worker_now(exchange->worker));
 }
 
-static void send_request(struct exchange *exchange, struct upstream_side *upstream)
+static inline __attribute__((always_inline)) void send_request(struct exchange *exchange,
+                                                               struct upstream_side *upstream)
 {
     upstream->exchange = exchange;
     exchange->upstream = upstream;

@@ -15,7 +15,7 @@ static struct endpoint_slot *slot_of(const struct upstream *up)
     return endpoint_slot(up->endpoint, up->sock.worker->io.idx);
 }
 
-static void unlink_idle(struct upstream *up)
+static inline __attribute__((always_inline)) void unlink_idle(struct upstream *up)
 {
     struct endpoint_slot *slot = slot_of(up);
     DL_DELETE2(slot->idle, up, idle_prev, idle_next);

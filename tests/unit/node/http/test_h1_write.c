@@ -6,6 +6,9 @@
 
 #include "node/http/h1_write.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #define END "\r\n\r\n"
 
 static struct h1_field parse_fields[32];
@@ -234,6 +237,28 @@ static void test_own_heads(void **state)
     buf_deinit(&out);
 }
 
+static void expect_length(uint64_t length)
+{
+    char expected[64];
+    (void)snprintf(expected, sizeof(expected), "Content-Length: %" PRIu64 "\r\n", length);
+    struct buf out;
+    buf_init(&out, 8192);
+    h1_put_length(&out, length);
+    assert_string_equal(out.data, expected);
+    buf_deinit(&out);
+}
+
+static void test_lengths_of_every_width(void **state)
+{
+    (void)state;
+    uint64_t power = 1;
+    for (int digits = 1; digits <= 20; digits++, power *= 10) {
+        expect_length(power - 1);
+        expect_length(power);
+        expect_length(UINT64_MAX / power);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -245,6 +270,7 @@ int main(void)
         cmocka_unit_test(test_response_connection),
         cmocka_unit_test(test_drop_field),
         cmocka_unit_test(test_own_heads),
+        cmocka_unit_test(test_lengths_of_every_width),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
