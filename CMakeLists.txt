@@ -19,6 +19,7 @@ option(SKEIN_TESTS "require the test libraries, and build the tests by default" 
 option(SKEIN_WERROR "treat compiler warnings as errors" ${is_debug})
 
 include(CheckCCompilerFlag)
+include(CheckCSourceCompiles)
 find_package(Threads REQUIRED)
 find_package(PkgConfig REQUIRED)
 foreach(dep libuv libprotobuf-c sqlite3 jansson libnghttp2)
@@ -71,11 +72,34 @@ target_compile_options(skein_flags INTERFACE
   $<$<C_COMPILER_ID:GNU>:-Wlogical-op -Wduplicated-cond -Wno-format-truncation>)
 target_link_libraries(skein_flags INTERFACE Threads::Threads)
 
+# skein_harden(<option>): use it if the compiler has it for this processor. CFLAGS that name the option,
+# as those of distributions do, decide its value instead.
+function(skein_harden option)
+  string(REGEX REPLACE "=.*" "" name ${option})
+  string(MAKE_C_IDENTIFIER SKEIN_HAS${name} supported)
+  if(NOT "${CMAKE_C_FLAGS} ${CMAKE_C_FLAGS_RELEASE}" MATCHES ${name})
+    set(CMAKE_REQUIRED_FLAGS -Werror) # clang only warns of an option for another processor
+    check_c_compiler_flag(${option} ${supported})
+    if(${supported})
+      add_compile_options(${option})
+    endif()
+  endif()
+endfunction()
+
 # Frame pointers stay for perf, but where they cost: on the request path (below).
 add_compile_options(-fno-common -fno-omit-frame-pointer)
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
-  add_compile_options(-fstack-protector-strong -fstack-clash-protection
-    -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
+  add_compile_options(-fstack-protector-strong -fstack-clash-protection)
+  if(NOT "${CMAKE_C_FLAGS} ${CMAKE_C_FLAGS_RELEASE}" MATCHES "-D *_FORTIFY_SOURCE")
+    # With an older compiler or glibc, level 3 gives a warning in every file.
+    set(CMAKE_REQUIRED_FLAGS "-O2 -Werror -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3")
+    check_c_source_compiles("#include <string.h>\nint main(void) { return 0; }" SKEIN_HAS_FORTIFY_3)
+    unset(CMAKE_REQUIRED_FLAGS)
+    add_compile_options(-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=$<IF:$<BOOL:${SKEIN_HAS_FORTIFY_3}>,3,2>)
+  endif()
+  skein_harden(-ftrivial-auto-var-init=zero)
+  skein_harden(-fcf-protection=full)
+  skein_harden(-mbranch-protection=standard)
   add_link_options(-Wl,-z,relro,-z,now -pie)
 endif()
 

@@ -7,6 +7,7 @@
  * told of no peers, and when it comes back without its database, this is all that leads to it.
  */
 #include "gossip/core/core.h"
+#include "node/base/uninitialized.h"
 
 #include <string.h>
 
@@ -112,7 +113,7 @@ void join_tick(struct gossip *core)
 
 void join_on_ask(struct gossip *core, struct member *from, const struct addr *addr, uint64_t nonce)
 {
-    struct bundle bundle;
+    struct bundle bundle UNINITIALIZED;
     bundle_init(core, &bundle);
     struct gossip_part grant = {
         .kind = PART_GRANT,

@@ -22,12 +22,13 @@
 #include "gossip/core/core.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 
 /* ---- sending ---- */
 
 void probe_send(struct gossip *core, struct member *to, uint64_t nonce)
 {
-    struct bundle bundle;
+    struct bundle bundle UNINITIALIZED;
     bundle_init(core, &bundle);
     (void)bundle_add(&bundle, &(struct gossip_part){.kind = PART_PROBE,
                                                     .nonce = nonce,

@@ -6,6 +6,7 @@
  * stream, a few at a time, because a node accepts only so many sessions.
  */
 #include "gossip/core/core.h"
+#include "node/base/uninitialized.h"
 
 #include <stdlib.h>
 #include <utlist.h>
@@ -52,7 +53,7 @@ static size_t send_parts(struct gossip *core, const struct member *member,
     size_t datagrams = 0;
     size_t at = 0;
     while (at < count) {
-        struct bundle bundle;
+        struct bundle bundle UNINITIALIZED;
         bundle_init(core, &bundle);
         while (at < count && bundle_add(&bundle, parts[at])) {
             core_count(core, COUNT_rumours_sent);

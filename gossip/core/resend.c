@@ -6,6 +6,7 @@
  * for a few seconds; who is out of reach for longer gets it by sync.
  */
 #include "gossip/core/core.h"
+#include "node/base/uninitialized.h"
 
 #include <utlist.h>
 
@@ -39,7 +40,7 @@ bool resend_wants(const struct gossip *core, const struct rumour *rumour, uint64
 
 static void resend_to(struct gossip *core, struct member *member)
 {
-    struct bundle bundle;
+    struct bundle bundle UNINITIALIZED;
     bundle_init(core, &bundle);
     const struct rumour *rumour = NULL;
     /* Any order will do: the receiver holds early change-sets back. */

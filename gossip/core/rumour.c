@@ -9,6 +9,7 @@
  */
 #include "gossip/core/core.h"
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 
 #include <math.h>
 #include <string.h>
@@ -131,7 +132,7 @@ static struct rumour *rumour_new(struct gossip *core, const struct gossip_part *
 
 static bool fits_datagram(struct gossip *core, const struct gossip_part *part)
 {
-    struct bundle bundle;
+    struct bundle bundle UNINITIALIZED;
     bundle_init(core, &bundle);
     bool fits = bundle.size + msg_part_size(part) <= DATAGRAM_ROOM;
     for (size_t i = 0; i < part->row_count; i++) {
@@ -259,7 +260,7 @@ static void send_news(struct gossip *core, struct member *peer)
 {
     core->round_no++;
     for (int i = 0; i < DATAGRAMS_PER_PEER; i++) {
-        struct bundle bundle;
+        struct bundle bundle UNINITIALIZED;
         bundle_init(core, &bundle);
         bundle.pull =
             i == 0 && core->pull_rounds != 0 && peer->pub.frontier_hash != core->kv.frontier_hash;

@@ -6,6 +6,7 @@
  */
 #include "gossip/core/core.h"
 #include "node/base/check.h"
+#include "node/base/uninitialized.h"
 
 #include <string.h>
 
@@ -108,7 +109,7 @@ void bundle_send(struct gossip *core, struct bundle *bundle, const struct addr *
 void send_part(struct gossip *core, const struct member *to, const struct addr *addr,
                const struct gossip_part *part)
 {
-    struct bundle bundle;
+    struct bundle bundle UNINITIALIZED;
     bundle_init(core, &bundle);
     if (part != NULL) {
         bool fits = bundle_add(&bundle, part);
@@ -119,7 +120,7 @@ void send_part(struct gossip *core, const struct member *to, const struct addr *
 
 void send_summary(struct gossip *core, const struct member *to, bool pull)
 {
-    struct bundle bundle;
+    struct bundle bundle UNINITIALIZED;
     bundle_init(core, &bundle);
     bundle.pull = pull;
     bundle_send(core, &bundle, &to->pub.addr, to);

@@ -9,6 +9,7 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -309,7 +310,7 @@ static size_t draw_classes(const struct place *place, size_t first, size_t class
 {
     size_t count = 0;
     for (size_t i = first; i < first + class_count; i++) {
-        struct drawn more[PLACE_OWNERS_MAX];
+        struct drawn more[PLACE_OWNERS_MAX] UNINITIALIZED;
         size_t more_count = draw_class(place, &place->classes[i], key, wanted, more);
         for (size_t j = 0; j < more_count; j++) {
             more[j].cost = cost_of(place, more[j].draw);
@@ -322,7 +323,7 @@ static size_t draw_classes(const struct place *place, size_t first, size_t class
 /* The members without a zone that are owners by their score alone. Returns how many. */
 static size_t draw_unzoned(const struct place *place, uint64_t key, struct drawn *best)
 {
-    struct drawn all[PLACE_OWNERS_MAX];
+    struct drawn all[PLACE_OWNERS_MAX] UNINITIALIZED;
     size_t count = draw_classes(place, 0, place->unzoned_classes, key, place->owners, best);
     size_t all_count = draw_classes(place, 0, place->class_count, key, place->owners, all);
     while (count > 0 && all_count > 0 && compare_drawn(&best[count - 1], &all[all_count - 1]) > 0) {
@@ -338,7 +339,7 @@ static size_t draw_spread(const struct place *place, uint64_t key, struct drawn 
     size_t count = 0;
     for (size_t i = 0; wanted != 0 && i < place->zone_count; i++) {
         const struct zone *zone = &place->zones[i];
-        struct drawn more[PLACE_OWNERS_MAX];
+        struct drawn more[PLACE_OWNERS_MAX] UNINITIALIZED;
         size_t more_count = draw_classes(place, zone->first, zone->count, key, place->rounds, more);
         for (size_t j = 0; j < more_count; j++) {
             more[j].round = (uint32_t)j;
@@ -371,7 +372,7 @@ size_t place_owners(const struct place *place, uint64_t key, uint64_t *ret_ids, 
         memcpy(ret_ids, place->ids, count * sizeof(*ret_ids));
         return count;
     }
-    struct drawn best[PLACE_OWNERS_MAX];
+    struct drawn best[PLACE_OWNERS_MAX] UNINITIALIZED;
     (void)draw_owners(place, key, best); /* as many as there are owners */
     for (size_t i = 0; i < count; i++) {
         ret_ids[i] = best[i].id;
@@ -385,7 +386,7 @@ bool place_owns(const struct place *place, uint64_t key, uint64_t id)
         return place->count > 0 &&
                bsearch(&id, place->ids, place->count, sizeof(id), compare_ids) != NULL;
     }
-    struct drawn best[PLACE_OWNERS_MAX];
+    struct drawn best[PLACE_OWNERS_MAX] UNINITIALIZED;
     size_t count = draw_owners(place, key, best);
     for (size_t i = 0; i < count; i++) {
         if (best[i].id == id) {
@@ -400,7 +401,7 @@ uint64_t place_print(const struct place *place, uint64_t key)
     if (place_all_own(place)) {
         return place->all_print;
     }
-    struct drawn best[PLACE_OWNERS_MAX];
+    struct drawn best[PLACE_OWNERS_MAX] UNINITIALIZED;
     size_t count = draw_owners(place, key, best);
     uint64_t print = 1;
     for (size_t i = 0; i < count; i++) {
@@ -415,7 +416,7 @@ bool place_look(const struct place *place, uint64_t key, uint64_t id, uint64_t *
         *ret_print = place->all_print;
         return place_owns(place, key, id);
     }
-    struct drawn best[PLACE_OWNERS_MAX];
+    struct drawn best[PLACE_OWNERS_MAX] UNINITIALIZED;
     size_t count = draw_owners(place, key, best);
     bool owns = false;
     *ret_print = 1;
@@ -437,7 +438,7 @@ static size_t count_missing(const struct place *from, const struct place *in, ui
         }
         return missing;
     }
-    struct drawn best[PLACE_OWNERS_MAX];
+    struct drawn best[PLACE_OWNERS_MAX] UNINITIALIZED;
     size_t count = draw_owners(from, key, best);
     for (size_t i = 0; i < count; i++) {
         missing += !place_owns(in, key, best[i].id);

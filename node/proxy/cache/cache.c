@@ -4,6 +4,7 @@
  */
 #include "node/proxy/cache/cache.h"
 
+#include "node/base/uninitialized.h"
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/cache/cache_request.h"
 #include "node/proxy/cache/cache_response.h"
@@ -135,7 +136,7 @@ static void explain_response(const struct filter *filter, const struct cache_que
                              const char *text)
 {
     const struct h1_limits limits = {H1_HEAD_BYTES_MAX, H1_FIELDS_MAX, H1_HEAD_BYTES_MAX};
-    struct h1_field index[H1_FIELDS_MAX];
+    struct h1_field index[H1_FIELDS_MAX] UNINITIALIZED;
     struct h1_head head;
     struct h1_scan scan = {0};
     struct cache_freshness freshness;

@@ -4,6 +4,7 @@
 #include "node/proxy/cache/cache_fill.h"
 
 #include "node/base/timesrc.h"
+#include "node/base/uninitialized.h"
 #include "node/proxy/cache/cache_response.h"
 #include "node/proxy/cache/cache_store.h"
 #include "node/proxy/cache/cache_stream.h"
@@ -156,7 +157,7 @@ static bool make_request(struct cache_fill *fill, bool keeps_conditions, bool ke
 
 bool cache_fill_prepare(struct cache_fill *fill, struct exchange *exchange, bool keeps_conditions)
 {
-    struct outgoing request;
+    struct outgoing request UNINITIALIZED;
     fill->keeps_conditions = keeps_conditions;
     return make_request(fill, keeps_conditions, fill->stale == NULL || fill->keeps_range,
                         &request) &&
@@ -591,7 +592,7 @@ static void attach(struct cache_fill *fill, struct subrequest *subrequest)
 
 void cache_fill_start(struct cache_fill *fill, const struct exchange *exchange)
 {
-    struct outgoing request;
+    struct outgoing request UNINITIALIZED;
     struct subrequest *subrequest = NULL;
     worker_online(fill->worker);
     if (cache_fill_claim_unread(fill) && make_request(fill, false, false, &request)) {

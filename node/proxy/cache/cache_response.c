@@ -3,6 +3,7 @@
  */
 #include "node/proxy/cache/cache_response.h"
 
+#include "node/base/uninitialized.h"
 #include "node/base/url.h"
 #include "node/proxy/cache/cache_body.h"
 
@@ -118,7 +119,7 @@ struct cache_entry *cache_make_entry(const struct cache_query *query, unsigned s
         }
     }
     h1_put_end(text);
-    struct h1_field index[H1_FIELDS_MAX];
+    struct h1_field index[H1_FIELDS_MAX] UNINITIALIZED;
     struct h1_head head;
     struct h1_scan scan = {0};
     h1_head_init(&head, index, H1_FIELDS_MAX);
@@ -167,7 +168,7 @@ static enum cache_refusal store_vary(const struct cache_query *query,
 enum cache_refusal cache_store_entry(const struct cache_query *query, struct cache_entry *entry,
                                      const struct cache_entry *validated)
 {
-    struct cache_text tags[CACHE_TAGS_MAX];
+    struct cache_text tags[CACHE_TAGS_MAX] UNINITIALIZED;
     struct cache_labels labels = {
         .scope_id = query->config->scope->id,
         .query_rule = query->config->scope->query_rule_id,

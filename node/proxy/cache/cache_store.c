@@ -2,6 +2,7 @@
  * The table of entries, with their labels, eviction and pins, and the recent refusals.
  */
 #include "node/proxy/cache/cache_store.h"
+#include "node/base/uninitialized.h"
 #include "node/proxy/cache/cache_body.h"
 #include "node/proxy/cache/cache_int.h"
 #include "node/proxy/cache/cache_rules.h"
@@ -236,7 +237,7 @@ enum cache_refusal cache_insert(struct cache_entry *entry, const struct cache_la
     struct cache_space *space = entry->space;
     struct cache *cache = space->cache;
     const struct cache_text scope = {(const char *)&labels->scope_id, sizeof(labels->scope_id)};
-    uint64_t ids[CACHE_FIXED_LABELS + CACHE_TAGS_MAX];
+    uint64_t ids[CACHE_FIXED_LABELS + CACHE_TAGS_MAX] UNINITIALIZED;
     size_t count = 0;
     ids[count++] = cache_label_id(space, CACHE_LABEL_ALL, (struct cache_text){"", 0});
     ids[count++] = cache_label_id(space, CACHE_LABEL_SCOPE, scope);

@@ -4,6 +4,7 @@
  */
 #include "node/proxy/client/client_stream.h"
 
+#include "node/base/uninitialized.h"
 #include "node/http/grpc.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/client/client_int.h"
@@ -370,7 +371,7 @@ static void send_head(struct client_stream *stream, const struct h2_fields *fiel
 static void side_interim(struct client_side *side, const struct http_message *response)
 {
     struct client_stream *stream = of_side(side);
-    nghttp2_nv nv[MUX_FIELDS_MAX];
+    nghttp2_nv nv[MUX_FIELDS_MAX] UNINITIALIZED;
     struct h2_fields fields = {.at = nv, .size = ARRAY_LEN(nv)};
     h2_put_response(&fields, response->head, response->bytes, &(const struct h1_out){0});
     if (!fields.full) { /* the client does not depend on it */
@@ -382,7 +383,7 @@ static void side_interim(struct client_side *side, const struct http_message *re
 static void side_head(struct client_side *side, const struct http_message *response)
 {
     struct client_stream *stream = of_side(side);
-    nghttp2_nv nv[MUX_FIELDS_MAX];
+    nghttp2_nv nv[MUX_FIELDS_MAX] UNINITIALIZED;
     struct h2_fields fields = {.at = nv, .size = ARRAY_LEN(nv)};
     struct h1_head *head = response->head;
     bool bare = http_message_is_complete(response);
@@ -442,7 +443,7 @@ static void side_answer(struct client_side *side, const struct exchange_answer *
     const struct status_answer local = client_local_response(worker, answer, stream->is_head);
     struct buf *list = &worker->head_out;
     struct status_body body;
-    nghttp2_nv nv[MUX_FIELDS_MAX];
+    nghttp2_nv nv[MUX_FIELDS_MAX] UNINITIALIZED;
     struct h2_fields fields = {.at = nv, .size = ARRAY_LEN(nv)};
     buf_reset(list);
     http_fields_add_number(list, ":status", (uint64_t)local.status);

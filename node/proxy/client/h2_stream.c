@@ -2,6 +2,7 @@
  * Streams of HTTP/2: responses into frames, windows and resets. client_stream.c has the rest.
  */
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/client/h2_int.h"
 #include "node/proxy/io/socket.h"
@@ -186,7 +187,7 @@ static size_t take_out(struct h2_stream *stream, uint8_t *room, size_t len)
 
 static void put_trailers(struct h2_stream *stream)
 {
-    nghttp2_nv nv[MUX_FIELDS_MAX];
+    nghttp2_nv nv[MUX_FIELDS_MAX] UNINITIALIZED;
     struct h2_fields fields = {.at = nv, .size = ARRAY_LEN(nv)};
     h2_put_fields(&fields, (struct http_fields){stream->trailers->bytes, stream->trailers->end});
     if (fields.full ||

@@ -4,6 +4,7 @@
 #include "node/proxy/exchange/subrequest.h"
 
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 #include "node/http/h2_head.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/exchange/client_address.h"
@@ -320,7 +321,7 @@ struct subrequest *subrequest_new_with_body(const struct exchange *parent,
     const struct h1_limits limits = {H1_HEAD_BYTES_MAX, H1_FIELDS_MAX, H1_HEAD_BYTES_MAX};
     char *text = mem_printf("%s %s HTTP/1.1\r\n%.*s\r\n", to->method != NULL ? to->method : "GET",
                             to->path, (int)fields.len, fields.data);
-    struct h1_field index[H1_FIELDS_MAX];
+    struct h1_field index[H1_FIELDS_MAX] UNINITIALIZED;
     struct h1_head head;
     struct h1_scan scan = {0};
     struct h1_out how = {.framing = body_bytes != 0 ? H1_BODY_LENGTH : H1_BODY_NONE,

@@ -4,6 +4,7 @@
 #include "node/proxy/filter/rewrite.h"
 
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 #include "node/base/url.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/exchange/filter_table.h"
@@ -109,7 +110,7 @@ enum reason rewrite_pattern(const struct filter *filter, const char *prefix, con
         return REASON_URI_TOO_LONG;
     }
     /* A cut inside a segment can create a dot segment: "/static../x" becomes "/files/../x". */
-    char scratch[WORKER_SCRATCH_BYTES];
+    char scratch[WORKER_SCRATCH_BYTES] UNINITIALIZED;
     struct uri_path checked;
     int rc =
         uri_path_canon(out->data, out->len, URI_DOTS_REFUSE, scratch, sizeof(scratch), &checked);

@@ -4,6 +4,7 @@
 #include "node/proxy/filter/rewrite.h"
 
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 #include "node/base/url.h"
 #include "node/http/query_edit.h"
 #include "node/proxy/filter/policy_keep.h"
@@ -114,7 +115,7 @@ enum reason rewrite_query_put(const struct rewrite_query *query, const struct fi
         if (reason != REASON_NONE) {
             return reason;
         }
-        char text[WORKER_SCRATCH_BYTES + 1];
+        char text[WORKER_SCRATCH_BYTES + 1] UNINITIALIZED;
         struct buf scratch = {.data = text, .size = sizeof(text), .cap_bytes = sizeof(text) - 1};
         struct query_rendering rendering = {
             query,

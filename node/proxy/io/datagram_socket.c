@@ -4,6 +4,7 @@
 #include "node/proxy/io/datagram_socket.h"
 
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 #include "node/proxy/io/socket.h"
 
 #include <errno.h>
@@ -261,7 +262,7 @@ static struct msghdr header_of(struct outgoing_message *message)
 /* Sends the messages of one socket, from the first of them on. */
 static void send_socket(struct datagram_queue *queue, size_t first)
 {
-    struct mmsghdr headers[MESSAGES_MAX];
+    struct mmsghdr headers[MESSAGES_MAX] UNINITIALIZED;
     int fd = queue->messages[first].fd;
     unsigned count = 0;
     for (size_t i = first; i < queue->count; i++) {

@@ -7,6 +7,7 @@
 #include "node/base/crash_subject.h"
 #include "node/base/kernel_file.h"
 #include "node/base/timesrc.h"
+#include "node/base/uninitialized.h"
 #include "node/proxy/base/prefetch.h"
 
 #include <errno.h>
@@ -143,7 +144,7 @@ static __attribute__((noinline)) bool dispatch_shared(struct poller *poll, struc
 
 bool poller_dispatch(struct poller *poll)
 {
-    struct epoll_event list[POLLER_BATCH_MAX];
+    struct epoll_event list[POLLER_BATCH_MAX] UNINITIALIZED;
     if (UNLIKELY(poll->shares.is_on)) {
         return dispatch_shared(poll, list);
     }

@@ -4,6 +4,7 @@
  * worker's pool, taken only while the log is on; see access_log.h.
  */
 #include "node/base/tenant.h"
+#include "node/base/uninitialized.h"
 #include "node/http/cookie.h"
 #include "node/http/h1_salvage.h"
 #include "node/proxy/exchange/exchange.h"
@@ -132,7 +133,7 @@ static void capture_field(struct exchange *exchange, enum access_item_id id,
                           const struct h1_head *head, const char *bytes,
                           const struct capture *capture)
 {
-    struct captured_value value;
+    struct captured_value value UNINITIALIZED;
     value.len = 0;
     value.any = false;
     for (uint32_t i = 0; i < head->field_count; i++) {
@@ -431,7 +432,7 @@ static __attribute__((noinline)) void put_tail(struct exchange *exchange,
     struct {
         struct access_record record;
         char items[DRAFT_LAST];
-    } whole;
+    } whole UNINITIALIZED;
     whole.record = *record;
     whole.record.size = (uint32_t)((sizeof(*record) + items->len + 7) / 8 * 8);
     whole.record.items_len = (uint32_t)items->len;
@@ -559,7 +560,7 @@ void access_refused(struct worker *worker, const struct exchange_refusal *refusa
     union {
         struct access_item align;
         char bytes[ACCESS_DRAFT_MAX];
-    } room;
+    } room UNINITIALIZED;
     struct access_items items = {.bytes = room.bytes, .size = sizeof(room.bytes)};
     access_item_put(&items, ACCESS_ITEM_LISTENER, refusal->listener, strlen(refusal->listener),
                     ADDR_TEXT_MAX);
@@ -596,7 +597,7 @@ void access_log_tcp(struct worker *worker, const struct tcp_record *from)
     union {
         struct access_item align;
         char bytes[8 * (ACCESS_NAME_MAX + sizeof(struct access_item)) + ACCESS_SUBJECT_MAX];
-    } room;
+    } room UNINITIALIZED;
     struct access_items items = {.bytes = room.bytes, .size = sizeof(room.bytes)};
     const struct {
         enum access_item_id id;

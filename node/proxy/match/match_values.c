@@ -6,6 +6,7 @@
 
 #include "node/base/cidr.h"
 #include "node/base/match_budget.h"
+#include "node/base/uninitialized.h"
 #include "node/http/cookie.h"
 #include "node/http/query_edit.h"
 #include "node/http/uri.h"
@@ -295,7 +296,7 @@ void match_values_put_group(const struct exchange *exchange, const struct exchan
         if (condition->spec.source != PROXY_IN_TEMPLATE || index-- != 0) {
             continue;
         }
-        char text[WORKER_SCRATCH_BYTES + 1];
+        char text[WORKER_SCRATCH_BYTES + 1] UNINITIALIZED;
         struct buf subject = {.data = text, .size = sizeof(text), .cap_bytes = sizeof(text) - 1};
         const char reference[] = {'$', (char)('0' + group), '\0'};
         struct regex_scratch **scratch = &exchange->worker->value_regex;

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/match/exchange_match.h"
 
+#include "node/base/uninitialized.h"
 #include "node/base/url.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/api/proxy_explain.h"
@@ -199,7 +200,7 @@ static bool is_exception_to(struct exchange *exchange, const struct exchange_req
                             const struct rule *other, unsigned steps)
 {
     const struct rule *chosen = exchange->rule;
-    char text[3 * RULE_PATH_MAX + 1];
+    char text[3 * RULE_PATH_MAX + 1] UNINITIALIZED;
     struct buf scratch = {.data = text, .size = sizeof(text), .cap_bytes = sizeof(text) - 1};
     struct uri_path own;
     if (chosen->path_type == PATH_REGEX || (steps & RESOLVE_DOTS) != 0 ||

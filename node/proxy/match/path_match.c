@@ -5,6 +5,7 @@
 
 #include "node/base/match_budget.h"
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -185,7 +186,7 @@ void path_expand(const struct filter *filter, const struct uri_path *subject,
 bool path_put_decoded(const struct exchange *exchange, const struct exchange_request *request,
                       struct buf *out)
 {
-    char text[WORKER_SCRATCH_BYTES];
+    char text[WORKER_SCRATCH_BYTES] UNINITIALIZED;
     struct h1_span span = request->message.head->path;
     bool removes = worker_defaults(exchange->worker)->dot_segments == DOT_SEGMENTS_REMOVE;
     struct uri_path path;

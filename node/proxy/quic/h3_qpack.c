@@ -2,6 +2,7 @@
  * Decodes and encodes field sections with nghttp3's QPACK (RFC 9204), without a dynamic table.
  */
 #include "node/base/check.h"
+#include "node/base/uninitialized.h"
 #include "node/proxy/quic/h3.h"
 
 static void drop_decoder(struct h3_qpack *qpack)
@@ -86,7 +87,7 @@ bool h3_qpack_decode(struct h3_qpack *qpack, struct h3_input in, bool is_cut, si
 
 bool h3_qpack_encode(struct h3_qpack *qpack, const struct h2_fields *fields)
 {
-    nghttp3_nv nv[MUX_FIELDS_MAX];
+    nghttp3_nv nv[MUX_FIELDS_MAX] UNINITIALIZED;
     size_t names_len = 0;
     for (size_t i = 0; i < fields->count; i++) {
         names_len += fields->at[i].namelen;

@@ -3,6 +3,7 @@
  * packet. ngtcp2 retransmits from the stream's queue, so bytes stay there until they are
  * acknowledged.
  */
+#include "node/base/uninitialized.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/quic/conn.h"
 
@@ -269,7 +270,7 @@ static void send_end(struct client_stream *base, struct http_fields trailers)
         return;
     }
     if (trailers.len != 0) {
-        nghttp2_nv nv[MUX_FIELDS_MAX];
+        nghttp2_nv nv[MUX_FIELDS_MAX] UNINITIALIZED;
         struct h2_fields fields = {.at = nv, .size = ARRAY_LEN(nv)};
         h2_put_fields(&fields, trailers);
         put_section(stream, &fields, 0);

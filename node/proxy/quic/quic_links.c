@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/base/uninitialized.h"
 #include "node/proxy/io/abstract_socket.h"
 #include "node/proxy/udp/datagram_hub.h"
 
@@ -62,8 +63,8 @@ static const char *link_name(const struct quic_issuer *issuer, char name[ABSTRAC
 static bool read_message(struct quic_link *link)
 {
     struct worker *worker = link->links->worker;
-    uint8_t sealed[MESSAGE_MAX];
-    uint8_t opened[MESSAGE_MAX];
+    uint8_t sealed[MESSAGE_MAX] UNINITIALIZED;
+    uint8_t opened[MESSAGE_MAX] UNINITIALIZED;
     ssize_t len = abstract_socket_receive(link->fd, sealed, sizeof(sealed));
     if (len <= 0) {
         if (len == 0 || (errno != EAGAIN && errno != EINTR)) {
@@ -215,7 +216,7 @@ int quic_links_send(struct quic_links *links, const struct quic_issuer *to,
     if (link->fd < 0) {
         return link->was_refused ? RC_NOT_FOUND : RC_FULL;
     }
-    uint8_t sealed[MESSAGE_MAX];
+    uint8_t sealed[MESSAGE_MAX] UNINITIALIZED;
     const struct envelope_context context = {worker->datagram_hop->keys, NULL, time_wall_ms()};
     envelope_seal(&context, key, envelope, sealed);
     if (abstract_socket_send(link->fd, sealed, len) >= 0) {

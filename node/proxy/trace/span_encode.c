@@ -4,6 +4,7 @@
 #include "node/proxy/trace/span_encode.h"
 
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 #include "node/base/url.h"
 #include "node/http/grpc.h"
 #include "node/http/uri.h"
@@ -344,7 +345,7 @@ static void pack_measured(const ProtobufCMessage *message, struct buf *out)
 void span_encode(struct span_cache *cache, struct span_record *record, uint64_t clock_offset_ns,
                  struct buf *spans)
 {
-    struct span_builder builder; /* too large to zero for each span */
+    struct span_builder builder UNINITIALIZED;
     Otlp__Span *span = &builder.span;
     builder.record = record;
     builder.attributes.cache = cache;

@@ -3,6 +3,7 @@
  */
 #include "node/base/ascii.h"
 #include "node/base/mem.h"
+#include "node/base/uninitialized.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/exchange/exchange_grpc.h"
 #include "node/proxy/exchange/exchange_stream.h"
@@ -211,7 +212,7 @@ void mux_stream_connected(struct mux_stream *stream)
 
 static bool submit_trailers(struct mux_stream *stream)
 {
-    nghttp2_nv nv[FIELDS_MAX];
+    nghttp2_nv nv[FIELDS_MAX] UNINITIALIZED;
     struct h2_fields fields = {.at = nv, .size = ARRAY_LEN(nv)};
     h2_put_fields(&fields, http_fields_of(&stream->trailers));
     return !fields.full &&
@@ -293,7 +294,7 @@ static void submit(struct mux_stream *stream)
         mux_stream_lose(stream, LOST_DISPLACED, 0, NULL);
         return;
     }
-    nghttp2_nv nv[FIELDS_MAX];
+    nghttp2_nv nv[FIELDS_MAX] UNINITIALIZED;
     const char *scheme = mux->up->tls != NULL ? "https" : "http";
     nv[0] = (nghttp2_nv){unconst(":scheme"), unconst(scheme), strlen(":scheme"), strlen(scheme), 0};
     struct h2_fields fields = {.at = nv, .size = ARRAY_LEN(nv), .count = 1};

@@ -1,6 +1,7 @@
 /*
  * Responses from endpoints: heads, bodies, and what comes behind them.
  */
+#include "node/base/uninitialized.h"
 #include "node/http/h1_tidy.h"
 #include "node/proxy/exchange/exchange_stream.h"
 #include "node/proxy/exchange/spare_buffers.h"
@@ -64,7 +65,7 @@ static void wait_with_rest(struct upstream *up, struct sock *to)
 /* The rest of the body goes into memory, beginning with the contents of the pipe. */
 static void empty_pipe(struct upstream *up, struct sock *to)
 {
-    char piece[UPSTREAM_SPLICE_READ];
+    char piece[UPSTREAM_SPLICE_READ] UNINITIALIZED;
     size_t len = 0;
     while (up->pipe->held != 0 && (len = splice_take_out(up->pipe, piece, sizeof(piece))) != 0) {
         response_buffer_add(up->side.exchange, len);
