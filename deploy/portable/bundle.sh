@@ -2,6 +2,16 @@
 #
 # Gives programs their own copies of this system's libraries. Sourced by build.sh.
 
+# glibc_parts: prints the paths of glibc's libraries that a library in the host's /etc/ld.so.preload may need.
+# The host's copies work only with the host's libc. Not every processor has all of them.
+glibc_parts() {
+    local name
+    for name in libanl.so.1 libdl.so.2 libm.so.6 libmvec.so.1 libnsl.so.1 libpthread.so.0 libresolv.so.2 \
+        librt.so.1 libutil.so.1; do
+        cc -print-file-name=$name
+    done | grep ^/
+}
+
 # packages_of FILE...: prints each file's name and package. dpkg may know a path from before the merge of /usr.
 packages_of() {
     local file paths owners package
@@ -18,7 +28,10 @@ packages_of() {
 # library differs from the rest of its source package.
 licence_of() {
     case ${1%%.so*} in
-    ld-* | libc | libm | libresolv | libcrypt | libgcrypt | libgnutls | libtasn1 | librtmp) echo LGPL-2.1+ ;;
+    ld-* | libc | libanl | libdl | libm | libmvec | libnsl | libpthread | libresolv | librt | libutil)
+        echo LGPL-2.1+
+        ;;
+    libcrypt | libgcrypt | libgnutls | libtasn1 | librtmp) echo LGPL-2.1+ ;;
     libapr-1 | libaprutil-1) echo Apache-2.0 ;;
     libcares | libcom_err | lib*krb5* | libk5crypto) echo MIT ;;
     libgcc_s) echo 'GPL-3+ with the GCC Runtime Library Exception' ;;
@@ -41,12 +54,13 @@ list_library() {
 
 # bundle_libraries TREE PROGRAM...: fills TREE/lib, TREE/licenses and TREE/LIBRARIES.txt.
 bundle_libraries() {
-    local tree=$1 files name needed package
+    local tree=$1 files name needed package parts
+    mapfile -t parts < <(glibc_parts)
     mkdir -p "$tree/lib" "$tree/licenses"
     strip "${@:2}"
     # glibc loads libgcc for backtraces. skeind loads libcurl, which skeinctl brings along.
     cc -O2 -s -I. -D_GNU_SOURCE -fstack-protector-strong -fPIC -shared -Wl,-z,relro,-z,now,--no-as-needed \
-        -o "$tree/lib/libskein-host.so" node/app/portable_host.c -lcrypto -lgcc_s
+        -o "$tree/lib/libskein-host.so" node/app/portable_host.c -lcrypto -lgcc_s "${parts[@]}"
     needed=$(env -u LD_LIBRARY_PATH -u LD_PRELOAD ldd "${@:2}" "$tree/lib/libskein-host.so")
     ! grep 'not found' <<<"$needed" >&2 || return 1
     mapfile -t files < <(grep -oP '/\S+(?= \(0x)' <<<"$needed" | sort -u)
@@ -70,8 +84,15 @@ bundle_libraries() {
 }
 
 # use_libraries PROGRAM FOLDER. Unlike DT_RUNPATH, DT_RPATH comes before LD_LIBRARY_PATH and also applies
-# to indirect dependencies. patchelf 0.14 can damage a file if one call makes several changes.
+# to indirect dependencies. patchelf 0.14 can damage a file if one call makes several kinds of change.
+#
+# DT_RPATH does not apply to a preloaded library that has a DT_RUNPATH. But the loader reads the program's
+# direct dependencies before those of that library, and never loads a second file of the same name.
 use_libraries() {
-    patchelf --add-needed libskein-host.so "$1"
+    local name options=(--add-needed libskein-host.so)
+    for name in $(glibc_parts | sed 's,.*/,,' | grep -vxFf <(patchelf --print-needed "$1")); do
+        options+=(--add-needed "$name")
+    done
+    patchelf "${options[@]}" "$1"
     patchelf --force-rpath --set-rpath "$2" "$1"
 }

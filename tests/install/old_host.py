@@ -31,6 +31,21 @@ INCOMPATIBLE_CODE = """
 #include <unistd.h>
 __attribute__((constructor)) static void refuse(void) { if (strstr(program_invocation_name, "skein")) _exit(99); }
 """
+# Like a monitoring agent, it calls functions that glibc 2.28 keeps outside of libc.
+AGENT_CODE = """
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <pthread.h>
+#include <stdio.h>
+static void *report(void *found) { fprintf(stderr, "agent in %s\\n", program_invocation_short_name); return found; }
+__attribute__((constructor)) static void start(void) {
+    pthread_t thread;
+    if (pthread_create(&thread, NULL, report, dlsym(RTLD_NEXT, "open")) == 0) pthread_join(thread, NULL);
+}
+"""
+GLIBC_PARTS = ("libanl.so.1", "libdl.so.2", "libm.so.6", "libmvec.so.1", "libpthread.so.0", "libresolv.so.2",
+               "librt.so.1", "libutil.so.1")
 
 
 class OldHost:
@@ -80,6 +95,14 @@ class OldHost:
         return self.outside("env", "-C", self.root, "setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups",
                             f"--inh-caps={kept}", f"--ambient-caps={kept}", "chroot", ".", "sh", "-ec", script,
                             status=status)
+
+    def preload_agent(self, *link_options):
+        """Names a library in this host's /etc/ld.so.preload that is linked with all parts of its glibc."""
+        libraries = self.root / "usr/lib64"
+        subprocess.run(["cc", "-shared", "-fPIC", "-nostdlib", "-Wl,--no-as-needed", *link_options, "-xc", "-",
+                        "-xnone", *(libraries / name for name in (*GLIBC_PARTS, "libc.so.6")),
+                        "-o", libraries / "agent.so"], input=AGENT_CODE, text=True, check=True)
+        write(self.root / "etc/ld.so.preload", "/usr/lib64/agent.so\n")
 
     def put(self, path):
         shutil.copy(path, self.root)

@@ -210,6 +210,23 @@ def test_skeinctl_alone_runs_from_any_folder(host, ca, versions):
     assert ca.requests
 
 
+@pytest.mark.parametrize("search_path", [[], ["-Wl,--enable-new-dtags,-rpath,/usr/lib64"],
+                                         ["-Wl,--disable-new-dtags,-rpath,/usr/lib64"]],
+                         ids=["none", "runpath", "rpath"])
+def test_the_host_preloads_a_library_that_needs_other_parts_of_glibc(host, versions, search_path):
+    host.preload_agent(*search_path)
+    assert "agent in getconf" in host.sh("getconf GNU_LIBC_VERSION")
+    assert "agent in skeinctl" in host.sh(f"{unpack(host, versions[0].cli)}/skeinctl --version")
+    by_tarball(host, versions[0])
+    for program in ("skeind", "skeinctl", "skein-kube"):
+        assert f"agent in {program}" in host.sh(f"{program} --version")
+    set_up(host)
+    host.sh(f"skeinctl expose app.test {APPLICATION} --wait")
+    assert status(GATEWAY, "app.test") == 200
+    mapped = host.sh("cat /proc/$(grep -o '^[0-9]*' /var/lib/skein/lock)/maps").split()
+    assert {path for path in mapped if path.startswith("/usr/lib64/")} == {"/usr/lib64/agent.so"}
+
+
 def test_every_library_is_listed_with_its_licence(host, versions):
     for archive in (versions[0].tarball, versions[0].cli):
         folder = host.root / unpack(host, archive)
