@@ -106,7 +106,7 @@ def count_instructions(router: Any, folder: str, url: str) -> None:
     def count(percent: Optional[int], rounds: int) -> int:
         configure(router, url, percent)
         for _ in range(rounds):
-            with gauge._stopped(router.process):  # a round arrives as one batch
+            with gauge.paused(router.process):
                 for wire in wires:
                     wire.send(request)
             for wire in wires:

@@ -56,7 +56,9 @@ def answer(wire):
 
 
 @contextlib.contextmanager
-def _stopped(process):
+def paused(process):
+    """What is sent meanwhile reaches the process as one batch."""
+    wait_idle(process.pid)
     process.send_signal(signal.SIGSTOP)
     os.waitpid(process.pid, os.WUNTRACED)
     try:
@@ -82,8 +84,7 @@ def _run(origin, rounds, under, serve=None):
 
 
 def _send_as_batch(process, wires, data):
-    wait_idle(process.pid)
-    with _stopped(process):
+    with paused(process):
         for wire in wires:
             wire.send(data)
 
