@@ -2,9 +2,15 @@
  * Authenticated encryption that tolerates a repeated nonce, as after the revert of a machine with
  * its memory. A repetition reveals only whether two messages are equal.
  *
- * This is the SIV composition with three derived AES-256 keys: the tag is the encrypted GMAC of the
- * frame and the plaintext, and is also the initial counter of AES-CTR. OpenSSL 3.0 has no
- * AES-GCM-SIV. Thread: a struct siv belongs to one.
+ * The construction is AES-GMAC-SIV, the structure that ZeroTier uses, here with three independent
+ * keys and a full 128-bit tag. Its bytes are not those of ZeroTier, nor of AES-GCM-SIV (RFC 8452),
+ * which OpenSSL 3.0 lacks.
+ *
+ *   K1 | K2 | K3 = HKDF-SHA256(key, no salt, info "skein siv")
+ *   tag          = AES-256(K2, GMAC(K1, nonce, length of the AAD as be64 | AAD | plaintext))
+ *   sealed       = AES-256-CTR(K3, tag as the initial counter, plaintext) | tag
+ *
+ * Thread: a struct siv belongs to one.
  */
 #ifndef SKEIN_NODE_TLS_SIV_H
 #define SKEIN_NODE_TLS_SIV_H
