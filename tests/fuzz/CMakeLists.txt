@@ -3,18 +3,23 @@
 # With SKEIN_FUZZ (clang, preset fuzz) each is a libFuzzer program. In all other builds replay.c runs the
 # stored inputs of corpus/<what> through it as an ordinary test, so that what was found once stays found.
 
-# Three further units, which README.md describes. Only libFuzzer calls the mutations.
+# Four further units, which README.md describes. Only libFuzzer calls the mutations.
 add_library(fuzz_node STATIC support/live_node.c support/oidc_client.c support/quic_peer.c support/sandbox.c
   support/traffic.c)
 target_link_libraries(fuzz_node PUBLIC node_app)
+add_library(fuzz_scenario_parts OBJECT scenario/clients.c scenario/endpoints.c scenario/objects.c scenario/conduit.c
+  scenario/worker.c)
+target_link_libraries(fuzz_scenario_parts PUBLIC fuzz_node skein_llhttp)
 add_library(fuzz_surveys OBJECT support/survey_addresses.c support/survey_names.c)
 target_link_libraries(fuzz_surveys PUBLIC node_control)
 add_library(fuzz_mutate INTERFACE)
 add_library(fuzz_mutate_objects OBJECT support/mutate_json.c support/mutate_pem.c)
 target_link_libraries(fuzz_mutate_objects PUBLIC proto PkgConfig::openssl)
+target_link_libraries(fuzz_mutate INTERFACE fuzz_mutate_objects) # only its libraries, which focus.py needs too
 if(SKEIN_FUZZ)
-  target_link_libraries(fuzz_mutate INTERFACE fuzz_mutate_objects $<TARGET_OBJECTS:fuzz_mutate_objects>)
+  target_link_libraries(fuzz_mutate INTERFACE $<TARGET_OBJECTS:fuzz_mutate_objects>)
   target_compile_options(fuzz_node PRIVATE -fno-sanitize=fuzzer-no-link)
+  target_compile_options(fuzz_scenario_parts PRIVATE -fno-sanitize=fuzzer-no-link)
   target_compile_options(fuzz_mutate_objects PRIVATE -fno-sanitize=fuzzer-no-link)
 endif()
 

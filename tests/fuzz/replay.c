@@ -1,7 +1,7 @@
 /*
  * Runs stored inputs through a fuzz target: each argument is a file, or a folder whose files are
  * taken. Every input is handed over in a block of its exact size, so that a sanitizer sees a read
- * too far. Fails when there was no input at all.
+ * too far. Fails when there was no input at all. A folder as the first argument is a corpus.
  */
 #include <dirent.h>
 #include <stdint.h>
@@ -12,6 +12,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerInitialize(int *argc, char ***argv) __attribute__((weak));
+void fuzz_check_corpus(void) __attribute__((weak));
 
 enum { INPUT_MAX = 8 << 20 };
 
@@ -75,6 +76,11 @@ int main(int argc, char **argv)
             return 1;
         }
         total += run;
+    }
+    struct stat first;
+    if (fuzz_check_corpus != NULL && total > 0 && stat(argv[1], &first) == 0 &&
+        S_ISDIR(first.st_mode)) {
+        fuzz_check_corpus();
     }
     (void)fprintf(stderr, "%d inputs\n", total);
     return total > 0 ? 0 : 1;
