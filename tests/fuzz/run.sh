@@ -1,15 +1,17 @@
 #!/usr/bin/env bash
 #
-# usage: tests/fuzz/run.sh memcheck|fuzz|coverage BUILD [TARGET...]
+# usage: tests/fuzz/run.sh memcheck|fuzz|keep|coverage BUILD [TARGET...]
 #
 #   memcheck  replays each corpus under valgrind, which also checks the distribution's libraries
 #   fuzz      runs each target of the fuzz preset for 300 CPU seconds if a client or stranger
 #             reaches it (see README.md), and otherwise for 60
+#   keep      merges the inputs of that campaign into each corpus, and minimizes it (see keep.py)
 #   coverage  replays each corpus and the inputs of a campaign in a build of the cov preset, and
 #             prints the line coverage of the parsers
 #
 #   SKEIN_FUZZ_SECONDS  CPU seconds for every target
 #   SKEIN_FUZZ_JOBS     targets that run in parallel (default: one per CPU)
+#   SKEIN_FUZZ_SEED     libFuzzer's seed (default: a random one)
 #   SKEIN_FUZZ_INPUTS   the campaign for coverage (default: BUILD/../fuzz/fuzz-results)
 #
 # Logs, new inputs and findings go to BUILD/fuzz-results.
@@ -73,7 +75,7 @@ is_false_finding() {
 fuzz() {
     local limit=$((${SKEIN_FUZZ_SECONDS:-$(default_seconds "$1")} * hz)) stop=$results/$1.stop
     local flags=(-rss_limit_mb=2048 -report_slow_units=1000000 -print_funcs=0 -error_exitcode=1
-        -artifact_prefix="$results/$1-")
+        -seed="${SKEIN_FUZZ_SEED:-0}" -artifact_prefix="$results/$1-")
     local used=0 inputs=0 ticks starved_at status note='' count
     mkdir -p "$results/$1"
     case $1 in
@@ -103,8 +105,8 @@ fuzz() {
         note="  resumed after starvation, see $results/starved"
     done
     rm -f "$stop"
-    printf '%4d CPU s %10d inputs %7d inputs/s%s\n' $((used / hz)) $inputs \
-        $((inputs * hz / (used + !used))) "$note"
+    printf '%4d CPU s %10d inputs %7d inputs/s %6d edges%s\n' $((used / hz)) $inputs \
+        $((inputs * hz / (used + !used))) "$(sed -n 's/^#.* cov: \([0-9]*\) .*/\1/p' "$log" | tail -1)" "$note"
     ((used >= limit)) || return 78
 }
 
@@ -121,6 +123,7 @@ run_target() {
     memcheck) memcheck "$1" ;;
     coverage) coverage "$1" ;;
     fuzz) fuzz "$1" ;;
+    keep) "$here/keep.py" "$build/fuzz/fuzz_$1" "$here/corpus/$1" "$results/$1" ;;
     esac >>"$log" 2>&1 || status=$?
     case $status in
     0) printf '%-16s %5d s  %s\n' "$1" $((SECONDS - start)) "$(tail -1 "$log")" ;;
@@ -128,13 +131,14 @@ run_target() {
     78) echo "fuzz_$1 FAILED: SHORT, because it mostly waits: $(tail -1 "$log")" ;;
     *) printf '%s\n' "fuzz_$1 FAILED with status $status; the whole log: $log" "$(tail -60 "$log")" ;;
     esac
+    sed -n "s|.*Test unit written to |To reproduce: $build/fuzz/fuzz_$1 |p" "$log"
     [ $status != 0 ] && [ $status != 77 ] || echo "$1" >>"$results/passed"
     [ $status != 0 ] || echo "$1" >>"$earlier"
 }
 
-if [ $# -lt 2 ] || [[ ! $1 =~ ^(memcheck|fuzz|coverage)$ ]] ||
+if [ $# -lt 2 ] || [[ ! $1 =~ ^(memcheck|fuzz|keep|coverage)$ ]] ||
     [[ ! ${SKEIN_FUZZ_SECONDS:-1}/${SKEIN_FUZZ_JOBS:-1} =~ ^[1-9][0-9]*/[1-9][0-9]*$ ]]; then
-    sed -n '3,15s/^# \{0,1\}//p' "$0" >&2
+    sed -n '3,17s/^# \{0,1\}//p' "$0" >&2
     exit 64
 fi
 mode=$1 build=$(cd "$2" && pwd -P) || exit 64

@@ -72,6 +72,7 @@ def merge():
         STRUCTURE,
         Section("lint", "*", "", "tests/lint/run.py --changed", ("headers",)),
         Section("unit-tests-asan-ubsan", CTEST, "asan", f"unit asan -LE scale -E {simulations}"),
+        Section("fuzz-changed-code", "fuzz lint", "asan", "tests/fuzz/focus.py"),
         Section("kubernetes-asan-ubsan", "kube", "asan", "pytest $(marked smoke tests/kube) -m smoke"),
         processes("one-at-a-time-asan-ubsan", "asan", f"not timing and {CURRENT}", "alone"),
         Section("gates", "bench", "release", "unit release -R ^bench_"),
