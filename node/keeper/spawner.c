@@ -18,12 +18,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/select.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SPAWNER_FD = 3, EXIT_WAIT_MS = 50 };
+enum { SPAWNER_FD = 3, EXIT_WAIT_MS = 50, FILES_WANTED = 1 << 20 };
 
 /* A setting may name an inherited file as /dev/fd/N, so a successor needs it. Sockets belong to the
  * node alone: a copy of a listener would keep accepting after the node has closed it. */
@@ -42,6 +43,16 @@ static void keep_only_files(int fd)
     (void)unsetenv("LISTEN_PID");
     (void)unsetenv("LISTEN_FDS");
     (void)unsetenv("LISTEN_FDNAMES");
+}
+
+/* A successor receives all of the node's sockets before it raises its own limit. */
+static void raise_file_limit(void)
+{
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < FILES_WANTED) {
+        limit.rlim_cur = MIN(limit.rlim_max, (rlim_t)FILES_WANTED);
+        (void)setrlimit(RLIMIT_NOFILE, &limit);
+    }
 }
 
 static char **copy_arguments(char **argv)
@@ -98,6 +109,7 @@ void keeper_spawner_run(const struct keeper_config *config, int fd)
     (void)prctl(PR_SET_PDEATHSIG, (unsigned long)SIGCONT, 0UL, 0UL, 0UL); /* if it is stopped */
     (void)signal(SIGCHLD, SIG_DFL);
     keep_only_files(fd);
+    raise_file_limit();
     pid_t keeper = 0;
     char byte;
     int keeper_fd;

@@ -60,6 +60,7 @@ struct access_log {
     struct counter written; /* lines */
     struct counter failed;
     _Atomic int last_error; /* of a failed write */
+    _Atomic int open_error; /* of the file after a rotation; 0: it is open */
     struct {
         uint64_t written, failed, dropped;
     } noted; /* by the control thread */
@@ -155,6 +156,11 @@ void access_log_note_faults(struct access_log *log)
     if (failed != log->noted.failed) {
         proxy_fault_note(&fault, LOSS_SHOWN_MS, "it cannot write its access log: %s",
                          error_text(log->last_error));
+    } else if (log->open_error != 0) {
+        proxy_fault_note(&fault, LOSS_SHOWN_MS,
+                         "it cannot open its access log after a rotation, and writes to the "
+                         "previous file: %s",
+                         error_text(log->open_error));
     } else if (written != log->noted.written) {
         proxy_fault_end(&fault);
     } else if (dropped != log->noted.dropped) {
@@ -323,9 +329,16 @@ static void check_file(struct access_log *log)
     struct stat named;
     if (fstat(log->fd, &ours) == 0 && stat(log->path, &named) == 0 && ours.st_ino == named.st_ino &&
         ours.st_dev == named.st_dev) {
+        log->open_error = 0;
         return;
     }
     int fd = open_file(log->path);
+    int error = fd >= 0 ? 0 : errno;
+    if (error != 0 && error != log->open_error) {
+        log_warn("cannot open the access log after a rotation", "file=%s reason=\"%s\" next=\"%s\"",
+                 log->path, strerror(error), "create the file with the node's user as its owner");
+    }
+    log->open_error = error;
     if (fd >= 0) {
         (void)close(log->fd); /* every line was written */
         log->fd = fd;

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from net.routed import is_running
-from support import client, releases, udp
-from support.api import backend, documents, route, udp_route
+from support import client, problems, releases, udp
+from support.api import backend, documents, route, tcp_route, udp_route
 from support.cluster import SKEIND, TOP, run_skeind
 from support.netns import private_network
 from support.origin import Origin
@@ -20,7 +20,7 @@ from support.ports import free_port
 from support.process_tree import descendants, name_of
 from support.size import sized
 from support.systemd import Systemd
-from support.upgrade import start_installed
+from support.upgrade import Generations, start_installed
 from support.wait import until
 
 ADDRESS = "203.0.113.10"
@@ -76,6 +76,34 @@ def test_the_keeper_supplies_large_udp_buffers(make_cluster):
         flow.ask_until(b"x", b"echo x")
         assert sizes("src", f"{node.tcp_host}:{port}") == {4 << 20}, f"net.core.rmem_max is {limit}"
         until(lambda: sizes("dst", server.address) == {1 << 20}, "the flow has its buffer")
+
+
+def test_a_successor_takes_more_sockets_than_the_soft_file_limit(make_cluster):
+    node, = make_cluster(1)
+    node.program = os.path.join(node.folder, "limited")
+    Path(node.program).write_text(f'#!/bin/sh\nulimit -Sn 64\nexec {SKEIND} "$@"\n')
+    os.chmod(node.program, 0o755)
+    node.start().wait_ready()
+    ports = [free_port() for _ in range(40)]  # each has a socket for both workers
+    node.api.apply(documents(backend("web", "127.0.0.1:1"), *(tcp_route(f"t{port}", port, "web") for port in ports)))
+    with contextlib.closing(Generations(node.data)) as processes:
+        processes.upgrade()
+        socket.create_connection((node.tcp_host, ports[-1])).close()
+
+
+def test_an_access_log_that_cannot_be_reopened_is_reported(make_cluster):
+    """Root has no capability with which it could open the file of another user."""
+    node, = make_cluster(1)
+    path = node.access_log = Path(node.folder, "access.log")
+    node.start().wait_ready()
+    rotated = Path(node.folder, "next.log")
+    rotated.touch(0o600)
+    os.chown(rotated, 65534, 65534)
+    rotated.replace(path)
+    problems.await_problem(node, "AccessLogLost", node.name, "after a rotation")
+    os.chown(path, 0, 0)
+    until(lambda: node.get("none.test").status and path.read_text(), "the node writes to the new file", pause=0.2)
+    assert node.log().count("cannot open the access log after a rotation") == 1
 
 
 @pytest.mark.parametrize("setting, value, message", [
