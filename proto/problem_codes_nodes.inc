@@ -73,7 +73,7 @@ X(KeeperFailed, KeeperFailed, WARNING, 0,
   "Follow the message. Look for an OOM kill or a signal in the system's log.")
 X(PathRefused, PathRefused, WARNING, 0,
   "Landlock has refused a path to a node in the last ten minutes.",
-  "Add its folder to `confinement.readPaths` or `confinement.writePaths`, and restart the node.")
+  "Add its folder, or a parent that is never replaced, to `confinement.readPaths` or `confinement.writePaths`. Then upgrade in place or restart.")
 X(AccessLogLost, AccessLogLost, WARNING, 0,
   "A node loses access log lines. If it only cannot keep up, this is a notice.",
   "Repair the file, the reader or the syslog server of `log.access`.")

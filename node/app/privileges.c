@@ -10,6 +10,7 @@
 #include "node/proxy/io/datagram_socket.h"
 
 #include <fcntl.h>
+#include <net/if.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/auxv.h>
@@ -65,6 +66,32 @@ static void start_again(const struct settings *settings, int spawner_fd)
     }
 }
 
+/* The keeper runs these, or what they name, without the node's limits. Root can write them all. */
+static void warn_of_writable_files(const struct settings *settings)
+{
+    const char *const paths[] = {settings->config_path, program_path(),
+                                 settings->vip_command.items[0],
+                                 settings->acme_dns_command.items[0]};
+    for (size_t i = 0; i < ARRAY_LEN(paths) && geteuid() != 0 && !settings->dev; i++) {
+        struct stat info;
+        if (paths[i] != NULL && stat(paths[i], &info) == 0 && S_ISREG(info.st_mode) &&
+            access(paths[i], W_OK) == 0) {
+            log_warn("the node can write a file through which it could leave its confinement",
+                     "file=%s next=\"%s\"", paths[i], "give the file and its folder to root");
+        }
+    }
+}
+
+static void warn_of_missing_interfaces(const struct text_list *names)
+{
+    for (size_t i = 0; i < names->count; i++) {
+        if (if_nametoindex(names->items[i]) == 0) {
+            log_warn("virtualAddresses.interfaces names an interface that does not exist",
+                     "interface=%s", names->items[i]);
+        }
+    }
+}
+
 void privileges_separate(const struct settings *settings, const struct settings_resolved *resolved)
 {
     const char *inherited = getenv(SPAWNER_VARIABLE);
@@ -74,6 +101,8 @@ void privileges_separate(const struct settings *settings, const struct settings_
         start_again(settings, spawner_fd);
     }
     confinement_enter(settings);
+    warn_of_writable_files(settings);
+    warn_of_missing_interfaces(&settings->vip_interfaces);
     keeper_open(spawner_fd);
     datagram_set_enlarger(
         (struct datagram_enlarger){keeper_enlarge_listener, keeper_enlarge_flow_mt});

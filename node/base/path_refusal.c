@@ -60,8 +60,9 @@ static void record(const char *path, int mode)
     (void)pthread_mutex_unlock(&lock);
     if (logs) {
         log_warn("Landlock refused a path",
-                 "path=\"%s\" next=\"add its folder to %s, and restart the node\"", path,
-                 now.setting);
+                 "path=\"%s\" next=\"add its folder, or a parent that is never replaced, to %s; "
+                 "then upgrade in place or restart\"",
+                 path, now.setting);
     }
 }
 

@@ -17,7 +17,7 @@ static const char host[] = "a file of the host";
 static const char *const folders[] = {
     "/usr", "/lib", "/lib64",
     "/etc", /* its files are replaced by renaming, so rules on single files would not last */
-    "/run/systemd/resolve", "/run/NetworkManager", "/run/resolvconf", /* resolv.conf may move */
+    "/run/systemd", "/run/NetworkManager", "/run/resolvconf", /* resolv.conf may move there */
     "/var/lib/ca-certificates", "/var/lib/sss/mc",
     "/dev/urandom", "/dev/random",
 };

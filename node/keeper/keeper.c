@@ -14,8 +14,9 @@ enum { JOB_POLL_MS = 5, IDLE_MS = 10000 };
 
 enum socket_kind { NO_SOCKET = 0, UNIX_PACKETS, UNIX_STREAM, UDP };
 
-static int ping(struct keeper *keeper UNUSED, struct keeper_call *call UNUSED)
+static int ping(struct keeper *keeper UNUSED, struct keeper_call *call)
 {
+    call->response.lacks = vip_net_lacks();
     return RC_OK;
 }
 

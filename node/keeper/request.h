@@ -114,6 +114,7 @@ struct keeper_response {
     struct err_info err;
     union {
         struct program_result command;
+        unsigned lacks;  /* of a ping: see vip_net_lacks */
         int wait_status; /* of the successor's first process, which forks and exits */
         bool flows[STEER_BUCKETS + 1];
         struct symptom_sample handshakes;

@@ -81,6 +81,9 @@ static int run_command(struct err_info *err)
     } else {
         bool used[STEER_BUCKETS + 1];
         rc = address_use_buckets(&plan.address, &plan.spread, used);
+        if (rc == RC_OK && plan.spread.port_count > 0) {
+            rc = address_use_flows(&plan.address, used);
+        }
         for (size_t i = 0; i <= STEER_REST; i++) {
             if (used[i]) {
                 printf("%zu ", i);

@@ -11,10 +11,14 @@
  * certificate with one in its subject. With SKEIN_FATAL_SKIP=N, a process survives the first N of
  * those. With SKEIN_FATAL_ANONYMOUS, they fail on a new thread, so that the node cannot attribute
  * the crash.
+ *
+ * While the file in SKEIN_MISSING_MODULE exists, nf_tables fails as it does without a module.
  */
 #define PCRE2_CODE_UNIT_WIDTH 8
 
 #include <dlfcn.h>
+#include <errno.h>
+#include <linux/netlink.h>
 #include <netinet/in.h>
 #include <openssl/ssl.h>
 #include <pcre2.h>
@@ -163,4 +167,17 @@ int connect(int fd, __CONST_SOCKADDR_ARG addr, socklen_t len)
         abort_in_openssl();
     }
     return REAL(connect)(fd, addr, len);
+}
+
+ssize_t send(int fd, const void *buf, size_t n, int flags)
+{
+    const char *path = getenv("SKEIN_MISSING_MODULE"); /* NOLINT(concurrency-mt-unsafe) */
+    int protocol = 0;
+    if (path != NULL && access(path, F_OK) == 0 &&
+        getsockopt(fd, SOL_SOCKET, SO_PROTOCOL, &protocol, &(socklen_t){sizeof(protocol)}) == 0 &&
+        protocol == NETLINK_NETFILTER) {
+        errno = ENOENT;
+        return -1;
+    }
+    return REAL(send)(fd, buf, n, flags);
 }

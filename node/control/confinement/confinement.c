@@ -176,6 +176,7 @@ static int confinement_start(struct control *control, struct err_info *err UNUSE
 
 MODULE(confinement) = {
     .start = confinement_start,
+    .attach = confinement_tick, /* before the node is ready */
     .tick = confinement_tick,
     .problems = confinement_problems,
     .metrics = confinement_metrics,

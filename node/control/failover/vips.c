@@ -529,6 +529,8 @@ void vips_turn(struct vips *vips, bool serving)
         post_world(vips, serving, now_ms);
         vips_commands_turn(vips, now_ms);
         start_timer(vips, now_ms);
+    } else if (vips->attached && vips->world_changed && is_due) {
+        vips_follow_holders(vips); /* for the status */
     }
     if (vips->facts_changed && vips->attached && vips->start != 0) {
         vips->facts_changed = false;

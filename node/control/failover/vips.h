@@ -97,7 +97,7 @@ void vips_send_claims(struct vips *vips, struct handoff *channel, bool with_anyc
                       bool with_forwarding);
 
 /* New process, before vips_attach. Ignores other types of message. RC_INVALID: the heartbeat
- * address has changed. */
+ * address has changed, or this process cannot hold the addresses. */
 MUST_CHECK int vips_receive(struct vips *vips, struct handoff_message *message,
                             struct err_info *err);
 

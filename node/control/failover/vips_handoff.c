@@ -6,7 +6,9 @@
 #include "node/base/cidr.h"
 #include "node/base/fd_message.h"
 #include "node/base/mem.h"
+#include "node/control/failover/leftovers.h"
 #include "node/control/failover/vips_int.h"
+#include "node/keeper/link/keeper_link.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -101,6 +103,27 @@ void vips_send_claims(struct vips *vips, struct handoff *channel, bool with_anyc
     beat_legacy_free(legacy);
 }
 
+/* Addresses that this process could neither hold nor remove would stay beside their next holder. */
+static int check_keeper(const struct vips *vips, struct err_info *err)
+{
+    enum { PING_MS = 5000 };
+    const struct keeper_request ping = {.type = KEEPER_PING};
+    struct keeper_response response = {0};
+    if (!leftovers_has_record(vips->leftovers)) {
+        return RC_OK;
+    }
+    int fd = keeper_send_mt(&ping, NULL, 0, &response.err);
+    int rc = fd >= 0 ? keeper_receive_mt(fd, PING_MS, &response) : RC_CLOSED;
+    fds_close(&fd, 1);
+    if (rc == RC_OK && response.lacks == VIP_LACK_NOTHING) {
+        return RC_OK;
+    }
+    return err_set(err, RC_INVALID, "the new process cannot take over the virtual addresses: %s",
+                   rc != RC_OK ? response.err.text
+                               : "it lacks CAP_NET_ADMIN or CAP_NET_RAW; run setcap on the new "
+                                 "binary, or restart the node");
+}
+
 static int receive_socket(struct vips *vips, struct handoff_message *message, struct err_info *err)
 {
     struct addr wanted = vips->control->resolved->cluster_beat;
@@ -112,6 +135,9 @@ static int receive_socket(struct vips *vips, struct handoff_message *message, st
     if (addr_compare(&wanted, &bound) != 0) {
         return err_set(err, RC_INVALID,
                        "changing cluster.beatBind, or its default host, requires a restart");
+    }
+    if (check_keeper(vips, err) != RC_OK) {
+        return RC_INVALID;
     }
     vips->fd = handoff_take_fd(message);
     vips->start = message->values[0];

@@ -1,5 +1,6 @@
 """Each process of a holder is killed and frozen in turn. No address is held twice, and the node recovers by itself."""
 
+import collections
 import contextlib
 import json
 import os
@@ -8,15 +9,17 @@ import signal
 import socket
 import struct
 import threading
+from pathlib import Path
 
 import pytest
 
 from net.lab import VIP, VIP6, LabError, ip
 from net.routed import is_running, put
 from net.shared import SharedFleet
-from support.cluster import BIN
+from support.cluster import BIN, SKEIND
 from support.netns import named_network
 from support.process_tree import descendants, status_field
+from support.upgrade import install
 from support.wait import until
 
 RTM_NEWADDR, RTM_DELADDR, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR = 20, 21, 0x10, 0x100
@@ -80,8 +83,9 @@ def process_of(node, name):
 
 
 def problems(node):
-    return {item["code"]: item for item in node.call("GET", "/v1/problems")[1]["items"]
-            if item["subject"]["name"] == node.name}
+    found = {item["code"]: item for item in node.call("GET", "/v1/problems")[1]["items"]
+             if item["subject"]["name"] == node.name}
+    return collections.defaultdict(lambda: {"message": "", "severity": ""}, found)
 
 
 def keeper_state(observer, node):
@@ -153,7 +157,7 @@ def test_each_process_is_killed_and_frozen_in_turn(fleet):
         until(lambda: process_of(node, "skein-keeper") != keeper, "the keeper is replaced")
         await_service(fleet)
         make_holder(fleet, node)
-        assert node.ready() and problems(node)["KeeperFailed"]["severity"] == "Notice"
+        until(lambda: node.ready() and problems(node)["KeeperFailed"]["severity"] == "Notice", "it is reported")
 
         family = descendants(node.generations[-1].pid)
         node.end(signal.SIGKILL)
@@ -172,7 +176,7 @@ def test_a_lone_node_replaces_a_frozen_keeper_and_serves_meanwhile(fleet):
         assert node.ready() and node.call("GET", "/metrics")[0] == 200
         until(lambda: not is_running(keeper), "the node has the keeper killed", 20, 0.1)
     await_service(fleet)
-    assert keeper_state(node, node) == "running" and "replacing the keeper" in open(node.log_path).read()
+    assert keeper_state(node, node) == "running" and "replacing the keeper" in Path(node.log_path).read_text()
 
 
 def test_the_next_keeper_cleans_up_after_one_that_died_with_its_watchdog(fleet):
@@ -182,7 +186,7 @@ def test_the_next_keeper_cleans_up_after_one_that_died_with_its_watchdog(fleet):
     os.kill(guard, signal.SIGSTOP)
     os.kill(process_of(node, "skein-keeper"), signal.SIGKILL)
     os.kill(guard, signal.SIGKILL)
-    until(lambda: "leftover virtual address removed" in open(node.log_path).read(), "the new keeper cleans up")
+    until(lambda: "leftover virtual address removed" in Path(node.log_path).read_text(), "the new keeper cleans up")
     fleet.await_sharing([node, other])
     fleet.settle()
     assert len(fleet.owners(VIP)) == len(fleet.owners(VIP6)) == 1
@@ -231,3 +235,19 @@ def test_only_the_keeper_has_the_capabilities_and_it_keeps_to_the_settings(fleet
         until(lambda name=name, setting=setting: f"virtualAddresses.{setting}" in node.ctl("describe", "vip", name),
               f"the status of {name} names the setting", 10, 0.2)
     assert not any(f"10.77.0.{number}/" in fleet.run(node.ns, ["ip", "address"]) for number in (51, 52, 60))
+
+
+def test_a_successor_without_capabilities_does_not_take_the_addresses(fleet):
+    node = fleet.provide()
+    fleet.start_routers()
+    until(lambda: holds_both(node) and VIP in Path(node.folder, "data/virtual-addresses").read_text(), "it holds them")
+    wrapper = Path(node.folder, "plain")
+    wrapper.write_text(f'#!/bin/sh\nexec setpriv --bounding-set=-net_admin --inh-caps=-all {SKEIND} "$@"\n')
+    wrapper.chmod(0o755)
+    install(node, wrapper)
+    node.generations[-1].send_signal(signal.SIGUSR2)
+    until(lambda: "run setcap" in problems(node)["UpgradeFailed"]["message"], "the upgrade fails", 20, 0.2)
+    assert holds_both(node) and node.ready()
+    for pid in (process_of(node, "skein-spawner"), process_of(node, "skein-keeper")):
+        os.kill(pid, signal.SIGKILL)
+    until(lambda: "VirtualAddressUnheld" in str(node.call("GET", "/v1/problems")[1]), "no holder is left", 30, 0.2)

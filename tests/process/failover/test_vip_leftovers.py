@@ -35,11 +35,12 @@ def record(node):
 
 def kill_with_watchdog(node):
     """Kills both processes as a kill of their cgroup does, so that neither can react."""
+    family = descendants(node.generations[-1].pid)
     guard, = descendants(node.generations[-1].pid, "skein-guard")
     os.kill(guard, signal.SIGSTOP)
     node.end(signal.SIGKILL)
     os.kill(guard, signal.SIGKILL)
-    until(lambda: not is_running(guard), "the watchdog ends")
+    until(lambda: not any(map(is_running, family)), "the keeper and the watchdog end")
 
 
 def add_marked(node, address):

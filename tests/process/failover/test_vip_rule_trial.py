@@ -1,7 +1,6 @@
 """A node tries the nf_tables rules before any move needs them."""
 
 import contextlib
-import subprocess
 from pathlib import Path
 
 from net.lab import VIP, VIP6
@@ -9,28 +8,29 @@ from net.routed import FOUR, on_loopback, put
 from net.shared import SharedFleet
 from support import problems
 from support.cluster import BIN
+from support.crashes import LIBRARY
 from support.wait import until
+
+
+def preload_faults(node):
+    wrapper = Path(node.folder, "with-faults")
+    wrapper.write_text(f"#!/bin/sh\nexport LD_PRELOAD={LIBRARY} SKEIN_MISSING_MODULE={node.folder}/missing "
+                       f'ASAN_OPTIONS=verify_asan_link_order=0\nexec {node.program} "$@"\n')
+    wrapper.chmod(0o755)
+    node.program = wrapper
 
 
 @contextlib.contextmanager
 def missing_module(node):
-    """Transactions of the thread pool fail as they do without a module. The other threads are not affected."""
-    tasks = Path(f"/proc/{node.generations[-1].pid}/task")
-    pool = until(lambda: [task.name for task in tasks.iterdir() if task.name != tasks.parent.name
-                          and (task / "comm").read_text() in ("libuv-worker\n", (tasks.parent / "comm").read_text())],
-                 "the thread pool runs")
-    command = ["strace", "-p", ",".join(pool), "-o", "/dev/null", "-e", "sendto", "-e", "inject=sendto:error=ENOENT"]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as tracer:
-        try:
-            assert all("attached" in tracer.stderr.readline() for _ in pool)
-            yield
-        finally:
-            tracer.terminate()
+    Path(node.folder, "missing").touch()
+    yield
+    Path(node.folder, "missing").unlink()
 
 
 def test_a_missing_module_is_reported_before_a_move_until_it_loads():
     with contextlib.closing(SharedFleet(BIN)) as fleet:
         node, other = fleet.provide(), fleet.provide()
+        preload_faults(node)
         fleet.start_routers(addresses=False)
         put(node, "any", {"address": FOUR, "mode": "Anycast"})
         until(lambda: on_loopback(node), "it holds an address that needs no rules", pause=0.1)

@@ -446,7 +446,7 @@ static void connections_outlast_a_failure_of_all_paths(void **state UNUSED)
 
 static void probes_that_were_not_sent_do_not_fail(void **state UNUSED)
 {
-    static struct beat_thread thread = {.config.self = 1}; /* it has no sockets */
+    static struct beat_thread thread = {.config.is.self = 1}; /* it has no sockets */
     static struct beat_route no_routes;
     struct beat_forwarding item = {.share = &sim.nodes[1].share};
     thread.routes = &no_routes;
