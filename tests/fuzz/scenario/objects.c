@@ -25,8 +25,8 @@ static const char *const routes[ROUTE_VARIANTS] = {
     "bufferChunkedRequests: true, fallback: {backend: fallback}, retries: {" RETRY_ALL "}",
     "denyFrom: [127.0.0.0/8]",
     "sticky: {enabled: true}, retries: {backoff: 50ms, within: 1s}",
-    "rateLimit: {requests: 1, burst: 3, delayAfter: 1, connections: 3}, timeouts: {request: 1s}, "
-    "mirrors: [{backend: mirror}], fallback: {backend: fallback}",
+    ("rateLimit: {requests: 1, burst: 3, delayAfter: 1, connections: 3}, timeouts: {request: 1s}, "
+     "mirrors: [{backend: mirror}], fallback: {backend: fallback}"),
 };
 
 static const struct {
