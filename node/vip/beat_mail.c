@@ -71,10 +71,13 @@ static void take(struct mail_reader *reader, void *out, size_t len)
 static void *take_array(struct mail_reader *reader, size_t *count, size_t max, size_t size)
 {
     reader->is_valid = reader->is_valid && *count <= max;
-    void *items = mem_array(reader->is_valid ? *count + 1 : 1, size);
-    take(reader, items, reader->is_valid ? *count * size : 0);
     if (!reader->is_valid) {
         *count = 0;
+    }
+    void *items = mem_array(*count + 1, size);
+    take(reader, items, *count * size);
+    if (!reader->is_valid) {
+        *count = 0; /* the input ended early */
     }
     return items;
 }

@@ -18,7 +18,8 @@ from support.confinement import (AS_NOBODY, BIND, NOBODY, assert_confined, calls
 from support.crashes import EchoOrigin, status_of
 from support.netns import private_network
 from support.problems import await_only, await_problem
-from support.waf_program import SkeinWaf, descendants
+from support.process_tree import descendants
+from support.waf_program import SkeinWaf
 from support.wait import until
 
 GRANTED = "+net_bind_service,+net_admin,+net_raw"

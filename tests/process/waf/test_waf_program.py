@@ -12,8 +12,9 @@ import pytest
 
 from support import client
 from support.origin import Nginx
+from support.process_tree import descendants
 from support.size import sized
-from support.waf_program import HEADERS, SKEIN_WAF, ModSecurityNginx, SkeinWaf, descendants, field, message
+from support.waf_program import HEADERS, SKEIN_WAF, ModSecurityNginx, SkeinWaf, field, message
 from support.wait import SLOW, until
 
 SQL = "1%27%20OR%20%271%27=%271"
