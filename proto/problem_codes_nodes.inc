@@ -58,7 +58,8 @@ X(NodeOverloaded, NodeOverloaded, WARNING, 0,
   "Add nodes, or raise `listen.maxConnections` and the limit on open files. Ban flooding clients.")
 X(PortUnavailable, PortUnavailable, WARNING, 0,
   "A node cannot open the port of a Listener, TcpRoute or UdpRoute, or one for HTTP/3.",
-  "Stop the program that has the port, or choose another port.")
+  "Stop the program that has the port, grant the capability that the reason names, or choose "
+  "another port.")
 X(SettingsNotApplied, SettingsNotApplied, WARNING, 0,
   "A node cannot activate the Settings, and uses the previous ones.",
   "Correct the field that the message names, or undo the change with `skeinctl rollback`.")

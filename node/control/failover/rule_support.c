@@ -108,8 +108,8 @@ bool rule_support_problem(const struct vips *vips, const struct vip_entry *entry
         return false;
     }
     (void)snprintf(out, VIPS_PROBLEM_MAX,
-                   "%.40s %s: its kernel rejects the nf_tables rules (%.64s); it needs Linux 5.12 "
-                   "and the nftables modules",
+                   "%.40s %s: its kernel rejects the nf_tables rules (%.64s); it needs "
+                   "CAP_NET_ADMIN, Linux 5.12 and the nftables modules",
                    vips->control->settings->node_name,
                    entry->is_shared ? "cannot share the address"
                                     : "may reset connections in a planned move",
