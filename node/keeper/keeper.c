@@ -22,6 +22,9 @@ static int ping(struct keeper *keeper UNUSED, struct keeper_call *call)
 
 static int start_heartbeats(struct keeper *keeper, struct keeper_call *call)
 {
+    if (call->request.heartbeats.self == 0) { /* the thread uses 0 for "no node" */
+        return err_set(&call->response.err, RC_INVALID, "the node has no ID");
+    }
     if (!beat_thread_has_ended(keeper->heartbeats)) {
         return err_set(&call->response.err, RC_INVALID, "the heartbeats run already");
     }

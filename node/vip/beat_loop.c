@@ -38,7 +38,7 @@ enum {
 static const struct beat_place *place_in(const struct beat_place *places, size_t count,
                                          uint64_t key)
 {
-    size_t low = 0;
+    size_t low = 0, end = count;
     while (count > 0) {
         size_t half = count / 2;
         if (places[low + half].key < key) {
@@ -48,17 +48,13 @@ static const struct beat_place *place_in(const struct beat_place *places, size_t
             count = half;
         }
     }
-    return &places[low];
+    return low < end && places[low].key == key ? &places[low] : NULL;
 }
 
 const struct beat_place *beat_place_find(const struct beat_thread *thread, uint64_t key)
 {
     const struct beat_place *place = place_in(thread->places, thread->place_count, key);
-    if (place < thread->places + thread->place_count && place->key == key) {
-        return place;
-    }
-    place = place_in(thread->old_places, thread->old_place_count, key);
-    return place < thread->old_places + thread->old_place_count && place->key == key ? place : NULL;
+    return place != NULL ? place : place_in(thread->old_places, thread->old_place_count, key);
 }
 
 static struct beat_route *route_find(const struct beat_thread *thread, uint64_t id)

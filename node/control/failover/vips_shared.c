@@ -497,16 +497,17 @@ static size_t read_passed(const struct vips *vips, size_t next)
     struct keeper_counters *query = &request.counters;
     struct keeper_response response;
     struct vip_entry_state *states[KEEPER_COUNTERS_MAX];
-    for (; next < vips->set.count && query->count < KEEPER_COUNTERS_MAX; next++) {
+    size_t count = 0;
+    for (; next < vips->set.count && count < KEEPER_COUNTERS_MAX; next++) {
         struct vip_entry *entry = &vips->set.entries[next];
         if (!entry->anycast && (entry->view.holds || vips_share_view(vips, entry->key) != NULL)) {
-            states[query->count] = &entry->state;
-            query->addresses[query->count++] = entry->addr;
+            states[count] = &entry->state;
+            query->addresses[count++] = entry->addr;
         } else {
             entry->state.passed_packets = entry->state.passed_bytes = 0;
         }
     }
-    size_t count = query->count;
+    query->count = count;
     if (count > 0 && keeper_call(&request, -1, &response) == RC_OK) {
         for (size_t i = 0; i < count; i++) {
             states[i]->passed_packets = response.counts[i].packets;
