@@ -4,12 +4,15 @@
 #include "node/app/privileges.h"
 
 #include "node/base/kernel_file.h"
+#include "node/base/mem.h"
 #include "node/control/confinement/confinement.h"
 #include "node/keeper/link/keeper_link.h"
 #include "node/net/handoff.h"
 #include "node/proxy/io/datagram_socket.h"
 
+#include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <net/if.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -66,6 +69,26 @@ static void start_again(const struct settings *settings, int spawner_fd)
     }
 }
 
+/* An owner can change the mode. In a sticky folder, only a file's owner can replace it. */
+static bool can_change(const char *path)
+{
+    struct stat info;
+    if (stat(path, &info) != 0 || (info.st_mode & S_ISVTX) != 0) {
+        return false;
+    }
+    return access(path, W_OK) == 0 || (errno == EACCES && info.st_uid == geteuid());
+}
+
+static bool can_replace(const char *path)
+{
+    struct stat info;
+    char *copy = mem_strdup(path);
+    bool is_possible = stat(path, &info) == 0 && S_ISREG(info.st_mode) &&
+                       (can_change(path) || can_change(dirname(copy)));
+    mem_free(copy);
+    return is_possible;
+}
+
 /* The keeper runs these, or what they name, without the node's limits. Root can write them all. */
 static void warn_of_writable_files(const struct settings *settings)
 {
@@ -73,9 +96,7 @@ static void warn_of_writable_files(const struct settings *settings)
                                  settings->vip_command.items[0],
                                  settings->acme_dns_command.items[0]};
     for (size_t i = 0; i < ARRAY_LEN(paths) && geteuid() != 0 && !settings->dev; i++) {
-        struct stat info;
-        if (paths[i] != NULL && stat(paths[i], &info) == 0 && S_ISREG(info.st_mode) &&
-            access(paths[i], W_OK) == 0) {
+        if (paths[i] != NULL && can_replace(paths[i])) {
             log_warn("the node can write a file through which it could leave its confinement",
                      "file=%s next=\"%s\"", paths[i], "give the file and its folder to root");
         }

@@ -130,11 +130,6 @@ void leftovers_record(struct leftovers *leftovers, const struct footprint *footp
     start_write(leftovers);
 }
 
-bool leftovers_has_record(const struct leftovers *leftovers)
-{
-    return leftovers->recorded.address_count > 0;
-}
-
 /* ---- removal ---- */
 
 static bool is_handed_over(const struct beat_legacy *legacy, const struct addr *address)

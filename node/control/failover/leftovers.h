@@ -28,9 +28,6 @@ void leftovers_search_again(struct leftovers *leftovers);
 bool leftovers_remove(struct leftovers *leftovers, const struct vips_set *set,
                       const struct beat_legacy *legacy);
 
-/* Whether the file lists addresses. In an upgrade, they are those of the previous process. */
-bool leftovers_has_record(const struct leftovers *leftovers);
-
 /* Writes the file in the background if the footprint has changed. */
 void leftovers_record(struct leftovers *leftovers, const struct footprint *footprint);
 

@@ -6,9 +6,9 @@
 #include "node/base/cidr.h"
 #include "node/base/fd_message.h"
 #include "node/base/mem.h"
-#include "node/control/failover/leftovers.h"
 #include "node/control/failover/vips_int.h"
 #include "node/keeper/link/keeper_link.h"
+#include "node/vip/leftover.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -104,12 +104,15 @@ void vips_send_claims(struct vips *vips, struct handoff *channel, bool with_anyc
 }
 
 /* Addresses that this process could neither hold nor remove would stay beside their next holder. */
-static int check_keeper(const struct vips *vips, struct err_info *err)
+static int check_keeper(struct err_info *err)
 {
     enum { PING_MS = 5000 };
     const struct keeper_request ping = {.type = KEEPER_PING};
     struct keeper_response response = {0};
-    if (!leftovers_has_record(vips->leftovers)) {
+    struct footprint marked = {0};
+    bool has_addresses = leftover_find(&marked, NULL) == RC_OK && marked.address_count > 0;
+    footprint_deinit(&marked);
+    if (!has_addresses) {
         return RC_OK;
     }
     int fd = keeper_send_mt(&ping, NULL, 0, &response.err);
@@ -136,7 +139,7 @@ static int receive_socket(struct vips *vips, struct handoff_message *message, st
         return err_set(err, RC_INVALID,
                        "changing cluster.beatBind, or its default host, requires a restart");
     }
-    if (check_keeper(vips, err) != RC_OK) {
+    if (check_keeper(err) != RC_OK) {
         return RC_INVALID;
     }
     vips->fd = handoff_take_fd(message);

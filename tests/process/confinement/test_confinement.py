@@ -103,6 +103,19 @@ def test_a_worker_cannot_trace(node, folder):
     assert (calls(node.log, "unconfined")["ptrace"], calls(node.log, WORKER)["ptrace"]) == (errno.ESRCH, errno.EPERM)
 
 
+@pytest.mark.parametrize("owned", ["", "bin", "bin/skeind"])
+def test_a_binary_that_the_node_can_replace_is_reported(node, folder, owned):
+    (folder / "bin").mkdir(0o755)
+    give_away(folder / "cluster")
+    node.program = shutil.copy(node.program, folder / "bin")
+    if owned:
+        os.chown(folder / owned, NOBODY, NOBODY)
+        (folder / owned).chmod(0o555)
+    wrap(node, *AS_NOBODY)
+    node.start().wait_ready()
+    assert (f"leave its confinement: file={folder}/bin/skeind" in node.log()) == bool(owned)
+
+
 def test_skeinctl_shows_every_node(make_cluster):
     cluster = make_cluster(2, workers=1)
     cluster[0].start()

@@ -4,6 +4,7 @@ import collections
 import contextlib
 import json
 import os
+import re
 import select
 import signal
 import socket
@@ -16,6 +17,7 @@ import pytest
 from net.lab import VIP, VIP6, LabError, ip
 from net.routed import is_running, put
 from net.shared import SharedFleet
+from support import releases
 from support.cluster import BIN, SKEIND
 from support.netns import named_network
 from support.process_tree import descendants, status_field
@@ -237,17 +239,25 @@ def test_only_the_keeper_has_the_capabilities_and_it_keeps_to_the_settings(fleet
     assert not any(f"10.77.0.{number}/" in fleet.run(node.ns, ["ip", "address"]) for number in (51, 52, 60))
 
 
-def test_a_successor_without_capabilities_does_not_take_the_addresses(fleet):
+@pytest.mark.parametrize("version", [None, pytest.param(releases.LATEST, marks=pytest.mark.latest_release)])
+def test_a_successor_without_capabilities_does_not_take_the_addresses(fleet, version):
     node = fleet.provide()
+    install(node, releases.skeind_of(version) if version else SKEIND)
     fleet.start_routers()
-    until(lambda: holds_both(node) and VIP in Path(node.folder, "data/virtual-addresses").read_text(), "it holds them")
+    until(lambda: holds_both(node), "it holds them")
     wrapper = Path(node.folder, "plain")
     wrapper.write_text(f'#!/bin/sh\nexec setpriv --bounding-set=-net_admin --inh-caps=-all {SKEIND} "$@"\n')
     wrapper.chmod(0o755)
     install(node, wrapper)
     node.generations[-1].send_signal(signal.SIGUSR2)
-    until(lambda: "run setcap" in problems(node)["UpgradeFailed"]["message"], "the upgrade fails", 20, 0.2)
+    until(lambda: re.search("upgrade failed.*run setcap", Path(node.log_path).read_text()), "the upgrade fails", 20)
     assert holds_both(node) and node.ready()
+
+
+def test_an_address_without_a_holder_is_reported_without_a_keeper(fleet):
+    node = fleet.provide()
+    fleet.start_routers()
+    until(lambda: holds_both(node), "it holds them")
     for pid in (process_of(node, "skein-spawner"), process_of(node, "skein-keeper")):
         os.kill(pid, signal.SIGKILL)
     until(lambda: "VirtualAddressUnheld" in str(node.call("GET", "/v1/problems")[1]), "no holder is left", 30, 0.2)
