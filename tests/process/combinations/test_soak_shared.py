@@ -16,7 +16,7 @@ import pytest
 from net import https_client
 from net.operations import SharedOperator
 from net.shared import SharedFleet
-from support.cluster import BIN
+from support.cluster import BIN, _sanitizer_options
 from support.problems import assert_no_incident
 from support.wait import until
 
@@ -32,7 +32,9 @@ def usage(node):
     return len(os.listdir(folder / "fd")), len(node.lab.run(node.ns, ["nft", "-t", "list", "ruleset"]).splitlines())
 
 
-def test_a_shared_address_under_faults(show):
+def test_a_shared_address_under_faults(show, tmp_path, monkeypatch):
+    for name, value in _sanitizer_options(tmp_path / "san").items():
+        monkeypatch.setenv(name, value)
     rng, counts = random.Random(SEED), collections.Counter()
     with contextlib.closing(SharedFleet(BIN)) as fleet:
         operator = SharedOperator(fleet, SEED, size=5)
@@ -71,4 +73,5 @@ def test_a_shared_address_under_faults(show):
         until(lambda: (now := usage(steady))[0] <= descriptors + 30 and now[1] <= 1.5 * rules,
               "descriptors and rules return to their level", 75, pause=1)
         assert_no_incident(steady, *(("NodeDown", node.name) for node in victims))
+    assert [report.read_text() for report in tmp_path.glob("san.*")] == []
     show(f"seed {SEED}, {SECONDS:g} s: {dict(counts)}")

@@ -202,15 +202,29 @@ def test_without_a_spawner_an_upgrade_repairs_and_a_lost_keeper_is_reported(flee
     until(lambda: "skein-spawner" in problems(node)["KeeperFailed"]["message"], "the node reports it", 10, 0.2)
     node.generations.upgrade()
     assert holds_both(node)
+    make_holder(fleet, node)  # returns once the new keeper has adopted the addresses
     keeper = process_of(node, "skein-keeper")
     os.kill(process_of(node, "skein-spawner"), signal.SIGKILL)
     os.kill(keeper, signal.SIGKILL)
     until(lambda: holds_both(other) and not node.holds(), "the other node takes over", 20, 0.1)
     until(lambda: keeper_state(other, node) == "lost" and problems(node)["KeeperFailed"]["severity"] == "Warning",
           "both nodes report it", 20, 0.2)
-    assert node.ready() and "owner" in node.status() and node.status()["owner"] == other.name
+    until(lambda: node.ready() and node.status().get("owner") == other.name, "it knows the holder", 10, 0.1)
     node.generations[-1].send_signal(signal.SIGUSR2)
     until(lambda: "keeper" in problems(node)["UpgradeFailed"]["message"], "an upgrade fails cleanly", 10, 0.2)
+
+
+def test_a_keeper_that_dies_during_the_handover_leaves_one_holder(fleet):
+    fleet.begin(2, "Failover")
+    node = fleet.nodes[0]
+    make_holder(fleet, node)
+    node.generations.upgrade()
+    keeper = process_of(node, "skein-keeper")
+    os.kill(keeper, signal.SIGKILL)
+    until(lambda: process_of(node, "skein-keeper") != keeper, "the keeper is replaced")
+    make_holder(fleet, fleet.nodes[1])
+    await_service(fleet)
+    assert len(fleet.owners(VIP)) == len(fleet.owners(VIP6)) == 1
 
 
 def test_only_the_keeper_has_the_capabilities_and_it_keeps_to_the_settings(fleet):
