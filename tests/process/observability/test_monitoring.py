@@ -160,6 +160,7 @@ def test_manual_lists_every_local_response_reason(families):
 def test_every_metric_in_the_source_was_scraped(families):
     sources = [path for folder in ("node", "gossip", "admin/server") for path in Path(TOP, folder).rglob("*.[ch]")]
     names = {name for path in sources for name in re.findall(r'"((?:skein|process)_\w+)"', path.read_text())}
+    names -= {"process_madvise", "process_vm_readv", "process_vm_writev"}  # system calls
     assert not names - set(families), "use the feature in support/showcase.py"
     assert not [name for name, family in families.items() if not family.samples], "their labels are unknown"
 

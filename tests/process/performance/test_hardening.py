@@ -35,8 +35,10 @@ def test_program(name):
     option_sets = re.findall(r"GNU C11 .*", output("readelf", "--string-dump=.debug_str", program))
     assert option_sets
     for options in option_sets:
-        assert {option, "-ftrivial-auto-var-init=zero", "-fstack-protector-strong",
-                "-fstack-clash-protection"} <= set(options.split())
+        words = options.split()
+        assert {option, "-fstack-protector-strong", "-fstack-clash-protection"} <= set(words)
+        version = tuple(map(int, words[2].split(".")))
+        assert ("-ftrivial-auto-var-init=zero" in words) == (version >= (14, 2)), "an older GCC erases data with it"
 
 
 def test_every_source_is_fortified_at_level_3():
