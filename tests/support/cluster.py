@@ -104,7 +104,7 @@ class Node:
         self.process = None
         self.last_pid = None
         self.expected_faults = False
-        self.was_cut_short = False
+        self.was_terminated = self.was_cut_short = False
         self._log_seen = 0
 
     def arguments(self, join=()):
@@ -142,7 +142,7 @@ class Node:
             )
         process_logs.watch(self.process, self.log_path)
         self.last_pid = self.api.pid = self.process.pid
-        self.was_cut_short = False
+        self.was_terminated = self.was_cut_short = False
         return self
 
     def is_running(self):
@@ -174,6 +174,8 @@ class Node:
     def terminate(self):
         """SIGTERM; see wait_exit."""
         self._log_seen = os.path.getsize(self.log_path)
+        self.was_cut_short |= self.was_terminated
+        self.was_terminated = True
         self.process.send_signal(signal.SIGTERM)
 
     def cut_short(self):
