@@ -300,6 +300,8 @@ http {{
     }}
 }}
 """)
+        # nginx takes over the folder of its temporary files. A node must see the new owner when it starts.
+        os.chown(self.folder, NOBODY, -1)
         self.spawn(f"{self.prefix}-or", ["nginx", "-e", f"{self.folder}/nginx.log", "-c", conf])
 
     # ---- running things ----
