@@ -31,6 +31,6 @@ def free_port():
     """A port that is free for TCP and UDP. It is not returned again until the worker has used its whole share."""
     for _ in range(_SHARE):
         port = _ALL[WORKER * _SHARE + next(_turns) % _SHARE]
-        if _is_free(port):
+        if port % 1000 != 443 and _is_free(port):  # the HAProxy importer expects TLS on such a port
             return port
     raise RuntimeError("no free port")
