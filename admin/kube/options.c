@@ -146,6 +146,8 @@ static const struct flag {
      "CA for reencrypt Routes. Default: service-ca.crt of the service account."},
     {"--ingress-class", "NAME", FLAG_LIST, AT(ingress_classes), is_name,
      "Also serve the class of another controller, such as nginx. Repeatable."},
+    {"--foreign-annotations", "", FLAG_SWITCH, AT(model.foreign_annotations), NULL,
+     "Translate the Ingress annotations of Traefik, HAProxy, OpenShift and others."},
     {"--configmap", "NAMESPACE/NAME", FLAG_TEXT, AT(model.config_map), is_reference,
      "ConfigMap of ingress-nginx, whose settings apply to Ingresses."},
     {"--tcp-services-configmap", "NAMESPACE/NAME", FLAG_TEXT, AT(model.tcp_services), is_reference,
@@ -278,6 +280,9 @@ int options_parse(int argc, char **argv, struct options *options, struct err_inf
     options->model.class_count = options->ingress_classes.count;
     for (size_t i = 0; i < options->ingress_classes.count; i++) {
         options->model.nginx_class |= strcmp(options->ingress_classes.items[i], "nginx") == 0;
+    }
+    for (size_t i = 0; i < options->ignored_kinds.count; i++) {
+        options->model.ignores_routes |= strcmp(options->ignored_kinds.items[i], "Route") == 0;
     }
     return RC_OK;
 }

@@ -56,6 +56,7 @@ static const struct resource {
     {"Shard", "/apis/skein.dev", "shards", OPTIONAL, 500, {"v1alpha1"}},
     {"NamespaceLimits", "/apis/skein.dev", "namespacelimits", OPTIONAL, 500, {"v1alpha1"}},
     {"AddressList", "/apis/skein.dev", "addresslists", OPTIONAL, 20, {"v1alpha1"}},
+    {"Middleware", "/apis/traefik.io", "middlewares", POLICY, 500, {"v1alpha1"}},
 };
 
 static const char SECRET_FILTER[] = "&fieldSelector=type!%3Dhelm.sh/release.v1,"
@@ -138,6 +139,13 @@ char *sources_path(const struct sources *sources, const char *id)
                       scope, resource->plural, name);
 }
 
+static void ignore_kind(struct sources *sources, const char *kind)
+{
+    struct source *source = &sources->all[find_kind(kind)];
+    source->activity = IGNORED;
+    source->knowledge = ABSENT;
+}
+
 struct sources *sources_new(const struct options *options, const struct remote *api,
                             struct kube *model, struct addresses *addresses,
                             struct gateway_services *services)
@@ -157,9 +165,10 @@ struct sources *sources_new(const struct options *options, const struct remote *
         }
     }
     for (size_t i = 0; i < options->ignored_kinds.count; i++) {
-        struct source *source = &sources->all[find_kind(options->ignored_kinds.items[i])];
-        source->activity = IGNORED;
-        source->knowledge = ABSENT;
+        ignore_kind(sources, options->ignored_kinds.items[i]);
+    }
+    if (!options->model.foreign_annotations) {
+        ignore_kind(sources, "Middleware");
     }
     return sources;
 }

@@ -168,6 +168,11 @@ static enum kube_controller find_controller(const char *text, bool is_class)
     return CONTROLLER_UNKNOWN;
 }
 
+bool kube_reads_service_annotation(const char *name)
+{
+    return after(name, "skein.dev/") != NULL;
+}
+
 /* Whether a path ends with a slash and an asterisk, which GKE's default class takes as a prefix. */
 static bool has_wildcard_path(const json_t *ingress)
 {

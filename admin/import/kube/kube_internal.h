@@ -273,6 +273,8 @@ void kube_check_service(struct source *source, const json_t *service);
 bool kube_is_listed(const char *list, const char *name, const char *value);
 void kube_find_controller(struct source *source, const char *class_name);
 const char *kube_controller_name(const struct source *source);
+/* Whether the live model keeps this annotation of a Service. */
+bool kube_reads_service_annotation(const char *name);
 bool kube_is_access_annotation(const char *name, const char *value);
 /* Whether it is an annotation of ingress-nginx that has an effect, but none on access. */
 bool kube_is_dispensable(const char *name);
@@ -357,6 +359,10 @@ void kube_check_gateway_policies(struct source *owner, const char *gateway);
 /* ---- translators ---- */
 
 #define NGINX "nginx.ingress.kubernetes.io/"
+
+/* Has a fact for each IngressClass whose Ingresses OpenShift turns into Routes. */
+#define OPENSHIFT_CLASSES_KEY "OpenShift classes"
+#define OPENSHIFT_CONTROLLER  "openshift.io/ingress-to-route"
 
 void openshift_task(struct kube *kube, const char *id);
 void openshift_translate(struct source *source, json_t *host);

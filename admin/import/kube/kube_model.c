@@ -166,6 +166,13 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
         if (kube_service_prefers_zone(object)) {
             kube_set_text(service, "spec.trafficDistribution", "PreferClose");
         }
+        KUBE_EACH_MEMBER(name, value, value_at(object, "metadata.annotations"))
+        {
+            if (kube_reads_service_annotation(name)) {
+                put(kube_child(kube_child(service, "metadata"), "annotations"), name,
+                    json_incref(value));
+            }
+        }
         const char *gateway = kube_service_gateway(&kube->options, object);
         if (*gateway != '\0') {
             kube_set_text(service, "gateway", gateway);
@@ -190,6 +197,12 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
                         "metadata.labels metadata.annotations spec status.addresses");
     (void)json_object_del(value_at(copy, "metadata.annotations"),
                           "kubectl.kubernetes.io/last-applied-configuration");
+    KUBE_EACH(owner, text_is(kind, "Route") ? value_at(object, "metadata.ownerReferences") : NULL)
+    {
+        if (text_at_is(owner, "kind", "Ingress") && json_is_true(value_at(owner, "controller"))) {
+            kube_set_text(copy, "ownerIngress", text_at(owner, "name"));
+        }
+    }
     if (kube_is_cluster_kind(kind)) { /* Skein reads these specs with their types */
         kube_set(copy, "spec", json_incref(value_at(object, "spec")));
     }

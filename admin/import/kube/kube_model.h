@@ -54,6 +54,8 @@ struct kube_options {
     bool nginx_class;             /* also serve Ingresses of the class nginx */
     bool shared_hosts;            /* Routes of several namespaces may share a host */
     bool exclusive_ingress_hosts; /* Ingresses of several namespaces may not */
+    bool foreign_annotations;     /* translate the annotations of other Ingress controllers */
+    bool ignores_routes;          /* OpenShift Routes are not read */
 
     /* NAMESPACE/NAME of the nodes' Service. With it, each Gateway gets a Service of its own. */
     const char *nodes_service;

@@ -118,6 +118,9 @@ static void plan_class(struct source *class_, json_t *plan)
 void ingress_class_task(struct kube *kube, const char *id)
 {
     struct source class_ = kube_source(kube, id);
+    if (text_at_is(class_.object, "spec.controller", OPENSHIFT_CONTROLLER)) {
+        (void)graph_publish(kube->graph, OPENSHIFT_CLASSES_KEY);
+    }
     if (!kube->live || !is_our_class(kube, class_.name)) {
         return;
     }
