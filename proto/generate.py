@@ -418,10 +418,11 @@ QUANTITY = r"[0-9]*\.?[0-9]+\s*"
 DURATION_PATTERN = rf"^\s*({QUANTITY}(m|(?i:d|h|s|ms|msec|(day|hr|hour|min|minute|sec|(milli)?second)s?))\s*)+$"
 SIZE_PATTERN = rf"^\s*\+?{QUANTITY}(?i:b|bytes?|[kmgt](b|ib?))?\s*$"
 CLUSTER_KINDS = {
-    "Settings": ("settings", "SettingsSpec", "The settings of the Skein cluster. Its name must be `default`."),
+    "Settings": ("settings", "SettingsSpec", "The settings of Skein's nodes. Its name is `default`, or that of a router."),
     "Shard": ("shards", "ShardSpec", "Assigns routes to a group of Skein nodes."),
     "NamespaceLimits": ("namespacelimits", "NamespaceSpec", "Skein's limits for the namespace of the same name."),
     "AddressList": ("addresslists", "AddressListSpec", "A set of networks that other objects name."),
+    "VirtualAddress": ("virtualaddresses", "VirtualAddressSpec", "An IP address that the nodes of one router hold."),
 }
 TARGET_GROUPS = ["", "networking.k8s.io", "route.openshift.io", "gateway.networking.k8s.io"]
 TARGET_KINDS = ["Ingress", "Route", "HTTPRoute", "GRPCRoute", "Gateway", "Service"]
@@ -584,7 +585,7 @@ def definition(kind: str, plural: str, description: str, spec: Json, status: Jso
     if is_policy:
         columns[2:2] = [{"name": name, "type": "string", "jsonPath": f"{accepted.replace('Accepted', name)}.{key}"}
                         for name, key in (("Degraded", "reason"), ("Overridden", "status"))]
-    if kind == "Settings":
+    if kind in ("Settings", "VirtualAddress"):
         columns.insert(2, {"name": "Degraded", "type": "string",
                            "jsonPath": '.status.conditions[?(@.type=="Degraded")].status'})
     root = typed("object", description, required=["spec"], properties={

@@ -32,7 +32,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: "object"
-        description: "The settings of the Skein cluster. Its name must be `default`."
+        description: "The settings of Skein's nodes. Its name is `default`, or that of a router."
         required: ["spec"]
         properties:
           apiVersion: {"type": "string"}
