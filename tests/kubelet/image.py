@@ -90,9 +90,11 @@ def prepare(folder, archive, programs=None):
         if [ -n "$PROGRAMS" ]; then
             bin=$(buildah mount "$container")/usr/bin
             for name in skeind skeinctl skein-kube; do strip -o "$bin/$name" "$PROGRAMS/$name"; done
-            capabilities=$(getcap "$bin/skeind-host" | cut -d ' ' -f 2)
-            cp "$bin/skeind" "$bin/skeind-host"
-            setcap "$capabilities" "$bin/skeind-host"
+            for copy in "$bin/skeind-host" "$bin/skeind-vip"; do
+                capabilities=$(getcap "$copy" | cut -d ' ' -f 2)
+                cp "$bin/skeind" "$copy"
+                setcap "$capabilities" "$copy"
+            done
         fi
         buildah commit -q $policy "$container" "docker-archive:$FOLDER/skein.tar:$SKEIN:1"
         container=$(buildah from $policy scratch)
