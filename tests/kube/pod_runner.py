@@ -86,7 +86,7 @@ class RunningPod:
         capabilities = ",".join(["-all", *(f"+{name.lower()}" for name in added)])
         env.update(
             PATH=os.environ["PATH"], LINK=self.link, ADDRESS=address,
-            PROGRAM=os.path.join(BIN, self.container["command"][0].removesuffix("-host")),
+            PROGRAM=os.path.join(BIN, self.container["command"][0].removesuffix("-host").removesuffix("-vip")),
             SYSCTLS=" ".join(f"{item['name'].replace('.', '/')}={item['value']}"
                              for item in security.get("sysctls", [])),
             KUBERNETES_SERVICE_HOST=runner.kube.host, KUBERNETES_SERVICE_PORT=str(runner.kube.port))

@@ -58,6 +58,11 @@ node:
   drainTimeoutSeconds: 30
   # HostNetwork with a folder on the machine: a new pod starts beside the old one and takes over its sockets.
   handover: true
+  # HostNetwork only: an address that these nodes share, and that the statuses show. For example 192.0.2.10/24.
+  # It can be a list of up to 32, whose items can be specs of a VirtualAddress: [{address: 192.0.2.10/24, mode: Failover}].
+  virtualAddress: ""
+  # HostNetwork only: further addresses in the same form, of which each Gateway gets one.
+  gatewayAddresses: []
   # The pod label that gives each node its label `zone`. Kubernetes 1.35 and later copy it from the machine.
   # A pod without it has no zone, and "" turns this off.
   zoneLabel: topology.kubernetes.io/zone
@@ -87,7 +92,8 @@ node:
 #     # Optional: a Service for these nodes alone.
 #     service: {}
 # An entry takes the keys of node, and its service those of service except for the port lists and UDP.
-# A key that is left out has the value of the main nodes or Service, except for autoscaling and nodePorts.
+# A key that is left out has the value of the main nodes or Service, except for autoscaling, virtualAddress,
+# gatewayAddresses and nodePorts.
 nodeGroups: {}
 
 controller:

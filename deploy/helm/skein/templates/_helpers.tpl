@@ -11,14 +11,15 @@
 {{/*
 Takes a list of the root context and a dict. It sets `groups` in the dict to a context for the main nodes and one for
 each entry of nodeGroups. Workload is the name of the nodes' objects. A group also has its name in Group, and its own
-Values.node and Values.service.
+Values.node and Values.service. If groups exist, Nodes is the selector of a context's nodes in Skein.
 */}}
 {{- define "skein.findGroups" -}}
 {{- $root := first . -}}
 {{- $groups := list (dict "Values" $root.Values "Release" $root.Release "Chart" $root.Chart "Workload" (include "skein.name" $root)) -}}
 {{- range $name, $group := $root.Values.nodeGroups -}}
+{{- $_ := set (first $groups) "Nodes" "!group" -}}
 {{- $values := deepCopy (omit $root.Values "nodeGroups") -}}
-{{- $_ := unset $values.node "autoscaling" -}}
+{{- $_ := set $values "node" (omit $values.node "autoscaling" "virtualAddress" "gatewayAddresses") -}}
 {{- range $key, $value := omit $group "settings" "service" }}{{ $_ := set $values.node $key $value }}{{ end -}}
 {{- $_ := set $values.node "settings" (mergeOverwrite ($values.node.settings | default dict) ($group.settings | default dict)) -}}
 {{- $_ := unset $values.service "nodePorts" -}}
@@ -33,7 +34,7 @@ Values.node and Values.service.
 {{- if and (eq $values.strategy "LoadBalancer") (not $root.Values.node.replicas) $values.node.replicas -}}
 {{- fail (print "the node group " $name " joins the cluster through the main nodes: node.replicas must be at least 1") -}}
 {{- end -}}
-{{- $groups = append $groups (dict "Values" $values "Release" $root.Release "Chart" $root.Chart "Workload" $workload "Group" $name "HasService" (hasKey $group "service")) -}}
+{{- $groups = append $groups (dict "Values" $values "Release" $root.Release "Chart" $root.Chart "Workload" $workload "Group" $name "Nodes" (print "group=" $name) "HasService" (hasKey $group "service")) -}}
 {{- end -}}
 {{- $_ := set (last .) "groups" $groups -}}
 {{- end }}
@@ -235,4 +236,11 @@ admin.tls.certificate: /run/secrets/admin/tls.crt
 admin.tls.key: /run/secrets/admin/tls.key
 admin.tls.clientCa: /run/secrets/admin/ca.crt
 admin.tls.clientRole: admin
+{{- $networks := list }}
+{{- range include "skein.addresses" . | fromJsonArray }}
+{{- $networks = append $networks (print .ip (ternary "/128" "/32" (contains ":" .ip))) }}
+{{- end }}
+{{- with $networks }}
+virtualAddresses.networks: {{ sortAlpha . | join "," | quote }}
+{{- end }}
 {{- end }}

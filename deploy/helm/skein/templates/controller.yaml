@@ -44,6 +44,9 @@ spec:
             {{- if include "skein.gatewayServices" . }}
             {{- include "skein.gatewayFlags" . | nindent 12 }}
             {{- end }}
+            {{- with include "skein.gatewayPool" . }}
+            - {{ print "--gateway-addresses=" . | quote }}
+            {{- end }}
             {{- if .Values.http3 }}
             - --http3
             {{- end }}

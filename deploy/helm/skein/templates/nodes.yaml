@@ -8,6 +8,7 @@
 {{- $hostPath := include "skein.hostPath" . }}
 {{- $handover := include "skein.handover" . }}
 {{- $surge := and $handover (not (include "skein.podsMustStop" .)) | empty | not }}
+{{- $holdsAddresses := include "skein.addresses" . | fromJsonArray | empty | not }}
 {{- $admin := .Values.ports.admin }}
 {{- $settings := mergeOverwrite (include "skein.settings" . | fromYaml) .Values.node.settings }}
 {{- with .Group }}
@@ -94,6 +95,10 @@ spec:
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       {{- end }}
+      {{- if $holdsAddresses }}
+      # The process that removes the addresses of a dead node would die with it if the node were PID 1.
+      shareProcessNamespace: true
+      {{- end }}
       {{- if and $hostPath (not .Values.storage.hostPath) }}
       initContainers:
         # The kubelet creates the folder for root, and fsGroup does not apply to it.
@@ -113,7 +118,7 @@ spec:
       containers:
         - name: skeind
           {{- include "skein.image" . | nindent 10 }}
-          command: [{{ ternary "skeind-host" "skeind" $host }}]
+          command: [{{ ternary "skeind-vip" (ternary "skeind-host" "skeind" $host) $holdsAddresses }}]
           args:
             {{- range $key, $value := $settings }}
             - {{ print "--" $key "=" (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
@@ -160,12 +165,12 @@ spec:
           resources: {{ toJson .Values.node.resources }}
           securityContext:
             readOnlyRootFilesystem: true
-            # On the host network, skeind-host gets NET_BIND_SERVICE as a file capability.
+            # On the host network, skeind-host and skeind-vip get their capabilities from the file.
             allowPrivilegeEscalation: {{ $host }}
             capabilities:
               drop: [ALL]
               {{- if $host }}
-              add: [NET_BIND_SERVICE]
+              add: [NET_BIND_SERVICE{{ if $holdsAddresses }}, NET_ADMIN, NET_RAW{{ end }}]
               {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/skein}

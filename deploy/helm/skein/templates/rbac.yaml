@@ -59,10 +59,10 @@ rules:
       {{- end }}
     verbs: [patch]
   - apiGroups: [skein.dev]
-    resources: [policies, settings, shards, namespacelimits, addresslists]
+    resources: [policies, settings, shards, namespacelimits, addresslists, virtualaddresses]
     verbs: [list, watch]
   - apiGroups: [skein.dev]
-    resources: [policies/status, settings/status, shards/status, namespacelimits/status, addresslists/status]
+    resources: [policies/status, settings/status, shards/status, namespacelimits/status, addresslists/status, virtualaddresses/status]
     verbs: [patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
