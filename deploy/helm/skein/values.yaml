@@ -1,3 +1,9 @@
+# The name of this router, in the status of Routes and for its classes. Give each release of a cluster its own.
+# Without one, the router is named `default` and serves all classes of Skein that belong to no other release.
+routerName: ""
+# Serve only these namespaces and the release's own, and get no permission in others. Up to 32, which must exist.
+watchNamespaces: []
+
 # LoadBalancer: a StatefulSet behind a Service. HostNetwork: a DaemonSet on the machines' own ports.
 strategy: LoadBalancer
 
@@ -14,8 +20,13 @@ image:
 ipFamily: IPv4
 # Also accept clients of the other family: nodes listen on both, and the public Services prefer dual stack.
 dualStack: false
-# User and group of all containers. Set it to null on OpenShift, which assigns them.
+# User and group of all containers.
 runAsUser: 10001
+
+# See values-openshift.yaml.
+openshift:
+  # Ignore runAsUser, because OpenShift assigns one, and give each pod the least SCC that it needs.
+  enabled: false
 
 # The ports of the pods. With HostNetwork they must be free on the machines.
 ports:
@@ -32,6 +43,7 @@ http3: false
 # The spec of Settings, for example {trustedProxies: [10.0.0.0/24]}.
 settings: {}
 # The next three map names to specs. For example {gold: {routeSelector: plan=gold, nodeSelector: group=gold}}.
+# A Shard also takes routerName, addresses (up to 16), canonicalHostname and defaultCertificate.
 shards: {}
 # For example {shop: {quota: {hosts: 100}}}.
 namespaceLimits: {}
@@ -104,7 +116,18 @@ controller:
   defaultSslCertificate: ""
   # Leaves the status of Ingresses, routes and Gateways alone, so that DNS does not move during a migration.
   noStatus: false
-  # More flags of skein-kube, for example [--ingress-class=nginx, --domain=apps.example.com].
+  # Translate the annotations of Traefik and the HAProxy controllers on Ingresses, and read Traefik's Middlewares.
+  foreignAnnotations: false
+  # Label selectors for the OpenShift Routes to serve and for their namespaces, for example "type=internal". Default: all.
+  routeSelector: ""
+  routeNamespaceSelector: ""
+  # The domain for Routes without a host, for example apps.example.com.
+  domain: ""
+  # routerCanonicalHostname in the status of Routes.
+  canonicalHostname: ""
+  # Let Routes of several namespaces share a host, as OpenShift's InterNamespaceAllowed does.
+  sharedHosts: false
+  # More flags of skein-kube, for example [--ingress-class=nginx].
   args: []
   resources:
     requests: {cpu: 50m, memory: 128Mi}
@@ -185,8 +208,12 @@ disruptionBudget:
 
 ingressClass:
   create: true
-  name: skein
+  # Default: routerName, or else skein.
+  name: ""
   default: false
+  # Also for extraIngressClasses. Default: that of the existing class, or else skein.dev/ingress, with /ROUTERNAME if set.
+  # It cannot change, and `helm template` and Argo CD do not see the existing one.
+  controllerName: ""
 
 # Ports that lead to Services, as in the chart of ingress-nginx. For example {"2222": "gitlab/gitlab-shell:22"}.
 # The Service of the nodes gets these ports too, so do not list them in service.extraPorts.
@@ -205,7 +232,9 @@ extraIngressClasses: []
 gatewayClass:
   # Has no effect until the Gateway API is installed.
   create: true
-  name: skein
+  # The defaults are as in ingressClass, with skein.dev/gateway.
+  name: ""
+  controllerName: ""
 
 # LoadBalancer only: give each Gateway its own Service and address. Without it, all Gateways share those of the nodes.
 # Enabling it changes the addresses of existing Gateways, and lets the controller write Services in all namespaces.

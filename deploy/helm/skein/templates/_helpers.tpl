@@ -39,7 +39,7 @@ Values.node and Values.service. If groups exist, Nodes is the selector of a cont
 {{- $_ := set (last .) "groups" $groups -}}
 {{- end }}
 
-{{/* The next four templates take a list: a context, and "node", "controller" or "waf". */}}
+{{/* The next five templates take a list: a context, and "node", "controller" or "waf". */}}
 {{- define "skein.selector" -}}
 app.kubernetes.io/name: skein
 app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
@@ -55,6 +55,14 @@ app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
 {{- define "skein.podLabels" -}}
 {{- $own := (get (first .).Values (last .)).podLabels | default dict -}}
 {{ merge (include "skein.labels" . | fromYaml) $own | toYaml }}
+{{- end }}
+
+{{- define "skein.podAnnotations" -}}
+{{- $annotations := (get (first .).Values (last .)).podAnnotations -}}
+{{- with include "skein.scc" . -}}
+{{- $annotations = merge dict ($annotations | default dict) (dict "openshift.io/required-scc" .) -}}
+{{- end -}}
+{{ toJson $annotations }}
 {{- end }}
 
 {{- define "skein.podSpec" -}}
@@ -91,7 +99,7 @@ topologySpreadConstraints:
 securityContext:
   runAsNonRoot: true
   seccompProfile: {type: RuntimeDefault}
-  {{- with $root.Values.runAsUser }}
+  {{- with include "skein.user" $root }}
   runAsUser: {{ int64 . }}
   runAsGroup: {{ int64 . }}
   fsGroup: {{ int64 . }}
@@ -102,6 +110,28 @@ securityContext:
   sysctls:
     - {name: net.ipv4.ip_unprivileged_port_start, value: "0"}
   {{- end }}
+{{- end }}
+
+{{/* The user and group of all containers, or nothing if the cluster assigns them. */}}
+{{- define "skein.user" -}}
+{{ if and .Values.runAsUser (not (.Values.openshift).enabled) }}{{ int64 .Values.runAsUser }}{{ end }}
+{{- end }}
+
+{{/*
+The SCC of a pod on OpenShift, or nothing. It takes the list of skein.podSpec. Without a required one, OpenShift may
+choose an SCC that assigns no fsGroup, and the pod then cannot read its Secrets.
+*/}}
+{{- define "skein.scc" -}}
+{{- $root := first . -}}
+{{- if ($root.Values.openshift).enabled -}}
+{{- if or (ne (last .) "node") (ne $root.Values.strategy "HostNetwork") -}}
+restricted-v2
+{{- else if or $root.Values.storage.hostPath (include "skein.addresses" $root | fromJsonArray) -}}
+{{ include "skein.name" $root }}-node.{{ $root.Release.Namespace }}
+{{- else -}}
+hostnetwork-v2
+{{- end -}}
+{{- end -}}
 {{- end }}
 
 {{- define "skein.image" -}}
@@ -132,12 +162,12 @@ away from the data that an earlier one left on the machines, which it could not 
 {{- get .Release "Installation" -}}
 {{- end }}
 
-{{/* The data folder on the machines, or nothing. Without runAsUser, the chart cannot know its owner. */}}
+{{/* The data folder on the machines, or nothing. Without a user, the chart cannot know its owner. */}}
 {{- define "skein.hostPath" -}}
 {{- if eq .Values.strategy "HostNetwork" -}}
 {{- if .Values.storage.hostPath -}}
 {{ .Values.storage.hostPath }}
-{{- else if and .Values.storage.persistent .Values.runAsUser -}}
+{{- else if and .Values.storage.persistent (include "skein.user" .) -}}
 /var/lib/skein-pods/{{ list .Release.Namespace (include "skein.name" .) (include "skein.installation" .) | compact | join "_" }}
 {{- end -}}
 {{- end -}}

@@ -1,6 +1,7 @@
 {{/*
 The Service through which clients reach the nodes, and with service.separateUdp a second one for UDP.
-It takes a dict of root, name, values (the keys of service), the port lists tcp and udp, and publish.
+It takes a dict of root, name, values (the keys of service), the port lists tcp and udp, and optionally publish and nodes:
+the values of the label skein.dev/publish and the annotation skein.dev/nodes.
 */}}
 {{- define "skein.publicServices" -}}
 {{- $service := .root.Values.service -}}
@@ -28,6 +29,11 @@ It takes a dict of root, name, values (the keys of service), the port lists tcp 
 {{- define "skein.publicService" -}}
 {{- include "skein.checkPortPatch" . -}}
 {{- $node := list .root "node" -}}
+{{- $annotations := deepCopy .annotations -}}
+{{- with .nodes }}{{ $_ := set $annotations "skein.dev/nodes" . }}{{ end -}}
+{{- if and (eq (toString .publish) "group") (include "skein.gatewayServices" .root) -}}
+{{- $_ := set $annotations "skein.dev/gateway-defaults" (include "skein.gatewayDefaults" .root) -}}
+{{- end -}}
 {{- $type := .values.type | default "LoadBalancer" }}
 ---
 apiVersion: v1
@@ -36,13 +42,19 @@ metadata:
   name: {{ .name }}
   namespace: {{ .root.Release.Namespace | quote }}
   labels: {{- include "skein.labels" $node | nindent 4 }}
-    {{- if .publish }}
-    # The controller copies this Service's addresses into the status of Ingresses and Gateways.
-    skein.dev/publish: "true"
+    {{- with include "skein.ownerLabel" .root }}
+    {{ . }}
     {{- end }}
-  annotations: {{ toJson .annotations }}
+    {{- with .publish }}
+    # The controller copies this Service's addresses into the status of the routes that its nodes serve.
+    skein.dev/publish: {{ quote . }}
+    {{- end }}
+  annotations: {{ toJson $annotations }}
 spec:
   type: {{ $type }}
+  {{- if .values.headless }}
+  clusterIP: None
+  {{- end }}
   {{- if ne $type "ClusterIP" }}
   externalTrafficPolicy: {{ .values.externalTrafficPolicy | default "Local" }}
   {{- end }}
@@ -99,7 +111,27 @@ the Service on the server, which also compares the protocol.
 {{ if and (.Values.gatewayServices).enabled (eq .Values.strategy "LoadBalancer") }}true{{ end }}
 {{- end }}
 
-{{/* The controller's flags for those Services. They start from the nodes' Service, so an internal one gives no public ones. */}}
+{{/* The settings of those Services, as JSON. They start from the nodes' Service, so an internal one gives no public ones. */}}
+{{- define "skein.gatewayDefaults" -}}
+{{- $service := .Values.service -}}
+{{- $defaults := dict "skein.dev/service-type" ($service.type | default "LoadBalancer") -}}
+{{- with $service.externalTrafficPolicy }}{{ $_ := set $defaults "skein.dev/external-traffic-policy" . }}{{ end -}}
+{{- with $service.loadBalancerClass }}{{ $_ := set $defaults "skein.dev/load-balancer-class" . }}{{ end -}}
+{{- with $service.loadBalancerSourceRanges }}{{ $_ := set $defaults "skein.dev/load-balancer-source-ranges" (join "," .) }}{{ end -}}
+{{- if .Values.dualStack }}{{ $_ := set $defaults "skein.dev/ip-family-policy" "PreferDualStack" }}{{ end -}}
+{{- if $service.separateUdp }}{{ $_ := set $defaults "skein.dev/http3" "false" }}{{ end -}}
+{{- $unique := `(?i)external-dns|argoproj|helm\.sh|skein\.dev|shar(ed|ing)|eip-|(ips|(balancer|reserved|floating)-ip|ipv[46]|address(es)?|name|(balancer|elb)[-.]id)$` -}}
+{{- range $key, $value := $service.annotations -}}
+{{- if or (not (regexMatch $unique $key)) (contains "/disable-" $key) }}{{ $_ := set $defaults $key $value }}{{ end -}}
+{{- end -}}
+{{- range $key, $value := .Values.gatewayServices.annotations -}}
+{{- $_ := set $defaults $key $value -}}
+{{- if not $value }}{{ $_ := unset $defaults $key }}{{ end -}}
+{{- end -}}
+{{ toJson $defaults }}
+{{- end }}
+
+{{/* The controller's flags for those Services. */}}
 {{- define "skein.gatewayFlags" -}}
 {{- $own := .Values.gatewayServices -}}
 {{- $service := .Values.service -}}
@@ -112,23 +144,9 @@ the Service on the server, which also compares the protocol.
 {{- fail (print "port " . " lies between gatewayServices.firstPort and lastPort") -}}
 {{- end -}}
 {{- end -}}
-{{- $defaults := dict "skein.dev/service-type" ($service.type | default "LoadBalancer") -}}
-{{- with $service.externalTrafficPolicy }}{{ $_ := set $defaults "skein.dev/external-traffic-policy" . }}{{ end -}}
-{{- with $service.loadBalancerClass }}{{ $_ := set $defaults "skein.dev/load-balancer-class" . }}{{ end -}}
-{{- with $service.loadBalancerSourceRanges }}{{ $_ := set $defaults "skein.dev/load-balancer-source-ranges" (join "," .) }}{{ end -}}
-{{- if .Values.dualStack }}{{ $_ := set $defaults "skein.dev/ip-family-policy" "PreferDualStack" }}{{ end -}}
-{{- if $service.separateUdp }}{{ $_ := set $defaults "skein.dev/http3" "false" }}{{ end -}}
-{{- $unique := `(?i)external-dns|argoproj|helm\.sh|skein\.dev|shar(ed|ing)|eip-|(ips|(balancer|reserved|floating)-ip|ipv[46]|address(es)?|name|(balancer|elb)[-.]id)$` -}}
-{{- range $key, $value := $service.annotations -}}
-{{- if or (not (regexMatch $unique $key)) (contains "/disable-" $key) }}{{ $_ := set $defaults $key $value }}{{ end -}}
-{{- end -}}
-{{- range $key, $value := $own.annotations -}}
-{{- $_ := set $defaults $key $value -}}
-{{- if not $value }}{{ $_ := unset $defaults $key }}{{ end -}}
-{{- end -}}
 - --gateway-services={{ .Release.Namespace }}/{{ include "skein.name" . }}
 - --gateway-ports={{ $first }}-{{ $last }}
-{{- range $key, $value := $defaults }}
+{{- range $key, $value := include "skein.gatewayDefaults" . | fromJson }}
 - {{ print "--gateway-service-annotation=" $key "=" $value | quote }}
 {{- end }}
 {{- end }}

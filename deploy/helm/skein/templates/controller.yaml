@@ -13,7 +13,7 @@ spec:
   template:
     metadata:
       labels: {{- include "skein.podLabels" $controller | nindent 8 }}
-      annotations: {{ toJson .Values.controller.podAnnotations }}
+      annotations: {{ include "skein.podAnnotations" $controller }}
     spec:
       {{- include "skein.podSpec" $controller | nindent 6 }}
       containers:
@@ -27,11 +27,31 @@ spec:
             - --key=/run/secrets/admin/tls.key
             - --listen={{ include "skein.wildcard" . }}:7981
             - --lease={{ .Release.Namespace }}/{{ $name }}-controller
+            {{- if .Values.routerName }}
+            {{- include "skein.routerFlags" . | nindent 12 }}
+            {{- end }}
+            {{- if and .Values.watchNamespaces (include "skein.flagValue" (list .Values.controller.args "--namespace")) }}
+            {{- fail "watchNamespaces excludes --namespace: remove that flag from controller.args" }}
+            {{- end }}
+            {{- range .Values.watchNamespaces }}
+            - --namespace={{ . }}
+            {{- end }}
+            {{- range $key, $value := pick .Values.controller "routeSelector" "routeNamespaceSelector" "canonicalHostname" "domain" }}
+            {{- if $value }}
+            - {{ print "--" (kebabcase $key) "=" $value | quote }}
+            {{- end }}
+            {{- end }}
+            {{- if .Values.controller.sharedHosts }}
+            - --shared-hosts
+            {{- end }}
+            {{- if .Values.controller.foreignAnnotations }}
+            - --foreign-annotations
+            {{- end }}
             {{- with .Values.controller.configMap }}
-            - --configmap={{ ternary "" (print $.Release.Namespace "/") (contains "/" .) }}{{ . }}
+            - --configmap={{ include "skein.reference" (list $ .) }}
             {{- end }}
             {{- with .Values.controller.defaultSslCertificate }}
-            - --default-ssl-certificate={{ ternary "" (print $.Release.Namespace "/") (contains "/" .) }}{{ . }}
+            - --default-ssl-certificate={{ include "skein.reference" (list $ .) }}
             {{- end }}
             {{- range $protocol, $ports := dict "tcp" .Values.tcp "udp" .Values.udp }}
             {{- if $ports }}

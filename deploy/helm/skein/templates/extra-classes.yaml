@@ -1,4 +1,5 @@
-{{- $names := ternary (list .Values.ingressClass.name) list .Values.ingressClass.create }}
+{{- $names := list }}
+{{- if .Values.ingressClass.create }}{{ $names = list (include "skein.className" (list . "ingress")) }}{{ end }}
 {{- range .Values.extraIngressClasses }}
 {{- if has .name $names }}
 {{- fail (print "the ingress class " .name " appears twice") }}
@@ -20,7 +21,7 @@ apiVersion: networking.k8s.io/v1
 kind: IngressClass
 metadata:
   name: {{ quote .name }}
-  labels: {{- include "skein.labels" (list $ "controller") | nindent 4 }}
+  labels: {{- include "skein.clusterLabels" $ | nindent 4 }}
   annotations:
     ingressclass.kubernetes.io/is-default-class: {{ .default | default false | quote }}
     {{- with .httpPort }}
@@ -36,13 +37,13 @@ metadata:
     skein.dev/publish-service: {{ $.Release.Namespace }}/{{ $service }}
     {{- end }}
 spec:
-  controller: skein.dev/ingress
+  controller: {{ include "skein.controllerName" (list $ "ingress" .name) }}
 {{- if $hasService }}
 {{- $tcp := list (dict "name" "http" "port" 80 "targetPort" .httpPort) (dict "name" "https" "port" 443 "targetPort" .httpsPort) }}
 {{- $udp := list }}
 {{- if $.Values.http3 }}
 {{- $udp = list (dict "name" "http3" "port" 443 "targetPort" .httpsPort "protocol" "UDP") }}
 {{- end }}
-{{- include "skein.publicServices" (dict "root" $ "name" $service "values" (.service | default dict) "tcp" $tcp "udp" $udp) }}
+{{- include "skein.publicServices" (dict "root" $ "name" $service "values" (.service | default dict) "tcp" $tcp "udp" $udp "nodes" (ternary "" "!group" (empty $.Values.nodeGroups))) }}
 {{- end }}
 {{- end }}

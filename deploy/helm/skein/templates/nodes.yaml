@@ -86,7 +86,7 @@ spec:
   template:
     metadata:
       labels: {{- include "skein.podLabels" $node | nindent 8 }}
-      annotations: {{ toJson .Values.node.podAnnotations }}
+      annotations: {{ include "skein.podAnnotations" $node }}
     spec:
       {{- include "skein.podSpec" $node | nindent 6 }}
       automountServiceAccountToken: false
@@ -166,7 +166,8 @@ spec:
           securityContext:
             readOnlyRootFilesystem: true
             # On the host network, skeind-host and skeind-vip get their capabilities from the file.
-            allowPrivilegeEscalation: {{ $host }}
+            # OpenShift's runtimes hold them until they start the file, so that they need no escalation there.
+            allowPrivilegeEscalation: {{ and $host (not (.Values.openshift).enabled) }}
             capabilities:
               drop: [ALL]
               {{- if $host }}

@@ -19,51 +19,26 @@ rules:
   - nonResourceURLs: [/api, /api/*, /apis, /apis/*, /readyz]
     verbs: [get]
   - apiGroups: [""]
-    resources: [namespaces, services, secrets, configmaps]
+    resources: [namespaces]
     verbs: [list, watch]
-  - apiGroups: [""]
-    resources: [events]
-    verbs: [create]
-  - apiGroups: [discovery.k8s.io]
-    resources: [endpointslices]
+  - apiGroups: [networking.k8s.io]
+    resources: [ingressclasses]
     verbs: [list, watch]
-  {{- if include "skein.gatewayServices" . }}
-  - apiGroups: [""]
-    resources: [services]
-    verbs: [create, update, delete]
-  # OpenShift requires the second resource for the addresses of pods.
-  - apiGroups: [discovery.k8s.io]
-    resources: [endpointslices, endpointslices/restricted]
-    verbs: [create, update, delete]
+  - apiGroups: [gateway.networking.k8s.io]
+    resources: [gatewayclasses]
+    verbs: [list, watch]
+  - apiGroups: [gateway.networking.k8s.io]
+    resources: [gatewayclasses/status]
+    verbs: [patch]
+  - apiGroups: [skein.dev]
+    resources: [settings, shards, namespacelimits, addresslists, virtualaddresses]
+    verbs: [list, watch]
+  - apiGroups: [skein.dev]
+    resources: [settings/status, shards/status, namespacelimits/status, addresslists/status, virtualaddresses/status]
+    verbs: [patch]
+  {{- if not .Values.watchNamespaces }}
+  {{- include "skein.namespacedRules" . | nindent 2 }}
   {{- end }}
-  - apiGroups: [networking.k8s.io]
-    resources: [ingresses, ingressclasses]
-    verbs: [list, watch]
-  - apiGroups: [networking.k8s.io]
-    resources: [ingresses/status]
-    verbs: [patch]
-  - apiGroups: [route.openshift.io]
-    resources: [routes]
-    verbs: [list, watch]
-  - apiGroups: [route.openshift.io]
-    resources: [routes/status]
-    verbs: [patch]
-  {{- $kinds := list "gatewayclasses" "gateways" "listenersets" "httproutes" "grpcroutes" "tlsroutes" "tcproutes" "udproutes" "backendtlspolicies" }}
-  - apiGroups: [gateway.networking.k8s.io]
-    resources: [{{ join ", " $kinds }}, referencegrants]
-    verbs: [list, watch]
-  - apiGroups: [gateway.networking.k8s.io]
-    resources:
-      {{- range $kinds }}
-      - {{ . }}/status
-      {{- end }}
-    verbs: [patch]
-  - apiGroups: [skein.dev]
-    resources: [policies, settings, shards, namespacelimits, addresslists, virtualaddresses]
-    verbs: [list, watch]
-  - apiGroups: [skein.dev]
-    resources: [policies/status, settings/status, shards/status, namespacelimits/status, addresslists/status, virtualaddresses/status]
-    verbs: [patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -98,3 +73,25 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-controller}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}-controller, namespace: {{ .Release.Namespace | quote }}}
+{{- with .Values.watchNamespaces }}
+{{- range append . $.Release.Namespace | uniq }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}:{{ $.Release.Namespace }}
+  namespace: {{ quote . }}
+  labels: {{- $labels | nindent 4 }}
+rules: {{- include "skein.namespacedRules" $ | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}:{{ $.Release.Namespace }}
+  namespace: {{ quote . }}
+  labels: {{- $labels | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "{{ $name }}:{{ $.Release.Namespace }}"}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}-controller, namespace: {{ $.Release.Namespace | quote }}}
+{{- end }}
+{{- end }}

@@ -12,6 +12,8 @@
 {{- end }}
 {{- if and $args (not (include "skein.seesCluster" .)) }}
 {{- $values := set (deepCopy .Values) "secrets" (omit .Values.controller "topologySpreadConstraints") }}
+{{- /* A sidecar would keep the Job from finishing. */}}
+{{- $_ := set $values.secrets "podAnnotations" (dict "sidecar.istio.io/inject" "false" "linkerd.io/inject" "disabled") }}
 {{- $job := list (dict "Values" $values "Release" .Release "Chart" .Chart) "secrets" }}
 {{- $hook := dict "argocd.argoproj.io/hook" "PreSync" "argocd.argoproj.io/sync-wave" "-1" }}
 {{- $metadata := dict "name" (print $name "-secrets") "namespace" .Release.Namespace "annotations" $hook "labels" (include "skein.labels" $job | fromYaml) }}
@@ -47,8 +49,7 @@ spec:
   template:
     metadata:
       labels: {{- include "skein.podLabels" $job | nindent 8 }}
-      # A sidecar would keep the Job from finishing.
-      annotations: {sidecar.istio.io/inject: "false", linkerd.io/inject: disabled}
+      annotations: {{ include "skein.podAnnotations" $job }}
     spec:
       {{- include "skein.podSpec" $job | nindent 6 }}
       restartPolicy: OnFailure

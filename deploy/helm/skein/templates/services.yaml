@@ -42,7 +42,10 @@ spec:
 {{- include "skein.findGroups" (list . $found) }}
 {{- range $found.groups }}
 {{- if or (not .Group) .HasService }}
-{{- include "skein.publicServices" (dict "root" . "name" .Workload "values" .Values.service "tcp" $tcp "udp" $udp "publish" (not .Group)) }}
+{{- include "skein.publicServices" (dict "root" . "name" .Workload "values" .Values.service "tcp" $tcp "udp" $udp "publish" (ternary "true" "group" (empty .Group)) "nodes" .Nodes) }}
+{{- else if include "skein.gatewayServices" . }}
+{{- /* The controller copies its endpoints to the Services of the Gateways that this group serves. */}}
+{{- include "skein.publicService" (dict "root" . "name" (print .Workload "-nodes") "values" (dict "type" "ClusterIP" "headless" true) "ports" (slice $tcp 0 2) "annotations" dict "publish" "group" "nodes" .Nodes) }}
 {{- end }}
 {{- end }}
 {{- end }}

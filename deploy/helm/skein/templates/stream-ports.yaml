@@ -1,5 +1,6 @@
 {{- range $protocol, $ports := dict "tcp" .Values.tcp "udp" .Values.udp }}
 {{- with $ports }}
+{{- range . }}{{ $_ := include "skein.reference" (list $ .) }}{{ end }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -37,7 +37,7 @@ spec:
   template:
     metadata:
       labels: {{- include "skein.podLabels" $waf | nindent 8 }}
-      annotations: {{ toJson .Values.waf.podAnnotations }}
+      annotations: {{ include "skein.podAnnotations" $waf }}
     spec:
       {{- include "skein.podSpec" $waf | nindent 6 }}
       automountServiceAccountToken: false
