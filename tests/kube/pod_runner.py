@@ -11,7 +11,9 @@ import itertools
 import os
 import pathlib
 import re
+import shutil
 import ssl
+import struct
 import subprocess
 
 from support.cluster import BIN
@@ -19,6 +21,8 @@ from support.wait import SLOW, Hopeless, until
 
 NETWORK = "10.245.0"
 _links = itertools.count()
+_CAPABILITIES = {"NET_BIND_SERVICE": 10, "NET_ADMIN": 12, "NET_RAW": 13}
+_EFFECTIVE_V2 = 0x02000001  # the header of a file's capabilities, as `setcap ...=ep` writes it
 # The pod's end of the link is created here, and the other end is handed to the test's namespace.
 _ENTER = """
 ip link add eth0 type veth peer name "$LINK" netns $PPID
@@ -84,17 +88,26 @@ class RunningPod:
         security = self.spec["securityContext"]
         added = self.container["securityContext"]["capabilities"].get("add", [])
         capabilities = ",".join(["-all", *(f"+{name.lower()}" for name in added)])
+        program = os.path.join(BIN, self.container["command"][0].removesuffix("-host").removesuffix("-vip"))
+        command = ["/run/program", *args]
+        if not self.container["securityContext"]["allowPrivilegeEscalation"]:
+            # As under a runtime, the process that starts the file has only the added capabilities, and gains no other.
+            command = ["--no-new-privs", "env", *command]
+            if added:
+                program = shutil.copy(program, self.root / "program")
+                permitted = sum(1 << _CAPABILITIES[name] for name in added)
+                os.setxattr(program, "security.capability", struct.pack("<5I", _EFFECTIVE_V2, permitted, 0, 0, 0))
         env.update(
-            PATH=os.environ["PATH"], LINK=self.link, ADDRESS=address,
-            PROGRAM=os.path.join(BIN, self.container["command"][0].removesuffix("-host").removesuffix("-vip")),
+            PATH=os.environ["PATH"], LINK=self.link, ADDRESS=address, PROGRAM=str(program),
             SYSCTLS=" ".join(f"{item['name'].replace('.', '/')}={item['value']}"
                              for item in security.get("sysctls", [])),
             KUBERNETES_SERVICE_HOST=runner.kube.host, KUBERNETES_SERVICE_PORT=str(runner.kube.port))
         with open(self.root / "log", "wb") as log:
             self.process = subprocess.Popen(
                 ["unshare", "--net", "--mount", "sh", "-ec", _ENTER, "sh", "setpriv", "--pdeathsig=KILL",
-                 f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}", "--clear-groups",
-                 f"--inh-caps={capabilities}", f"--ambient-caps={capabilities}", "/run/program", *args],
+                 f"--reuid={security['runAsUser']}", f"--regid={security.get('runAsGroup', 0)}",
+                 f"--groups={security['fsGroup']}", f"--inh-caps={capabilities}", f"--ambient-caps={capabilities}",
+                 *command],
                 cwd=self.root, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def _mount(self, path, files, file_mode=0o644, mode=0o755):
