@@ -378,6 +378,18 @@ int netlink_each_local_route(struct netlink *netlink, netlink_route_visit visit,
     return dump(netlink, &out, visit_local_route, &walk, err);
 }
 
+/* Netlink does not show the value under `all`, but only with it may 127.0.0.1 send on a link. */
+bool netlink_routes_localnet(struct netlink *netlink, int ifindex)
+{
+    const struct rtmsg header = {.rtm_family = AF_INET, .rtm_dst_len = 32, .rtm_src_len = 32};
+    union netlink_request out;
+    netlink_begin(&out, RTM_GETROUTE, NLM_F_REQUEST | NLM_F_ACK, &header, sizeof(header));
+    mnl_attr_put_u32(&out.header, RTA_SRC, htonl(INADDR_LOOPBACK));
+    mnl_attr_put_u32(&out.header, RTA_DST, htonl(INADDR_BROADCAST));
+    mnl_attr_put_u32(&out.header, RTA_OIF, (uint32_t)ifindex);
+    return change(netlink, &out, NULL) == RC_OK;
+}
+
 struct best_gateway {
     int ifindex;
     bool found;

@@ -83,6 +83,7 @@ struct netlink_link {
     bool ethernet;
     bool loopback;
     bool forwarding6;      /* net.ipv6.conf.LINK.forwarding */
+    bool route_localnet;   /* net.ipv4.conf.LINK.route_localnet */
     uint32_t arp_ignore;   /* net.ipv4.conf.LINK.arp_ignore */
     uint32_t arp_announce; /* net.ipv4.conf.LINK.arp_announce */
     int macvlan_port;      /* the interface below a macvlan, if it is in this namespace; or 0 */
@@ -95,6 +96,9 @@ MUST_CHECK int netlink_each_link(struct netlink *netlink, netlink_link_visit vis
 /* Set what netlink_link tells of ARP; works where /proc/sys is read-only. */
 int netlink_set_arp(struct netlink *netlink, int ifindex, uint32_t ignore, uint32_t announce,
                     struct err_info *err);
+
+/* Whether route_localnet is on for that link or under `all`. False while the link is down. */
+bool netlink_routes_localnet(struct netlink *netlink, int ifindex);
 
 /*
  * The gateway of the best default route over that link. RC_NOT_FOUND: there is none. Reads the

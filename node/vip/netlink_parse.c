@@ -71,6 +71,7 @@ static void take_settings(const struct nlattr *spec, struct netlink_link *link)
             if (mnl_attr_get_type(family) == AF_INET && mnl_attr_get_type(attr) == IFLA_INET_CONF) {
                 link->arp_ignore = u32_at(attr, IPV4_DEVCONF_ARP_IGNORE - 1);
                 link->arp_announce = u32_at(attr, IPV4_DEVCONF_ARP_ANNOUNCE - 1);
+                link->route_localnet = u32_at(attr, IPV4_DEVCONF_ROUTE_LOCALNET - 1) != 0;
             } else if (mnl_attr_get_type(family) == AF_INET6 &&
                        mnl_attr_get_type(attr) == IFLA_INET6_CONF) {
                 link->forwarding6 = u32_at(attr, DEVCONF_FORWARDING) != 0;

@@ -168,8 +168,8 @@ int vip_net_drop(struct vip_net *net, const struct addr *address, struct err_inf
  * Keep a held address without answering for it, for connections that are still open: it moves to
  * the loopback link with host scope, where neither ARP requests nor solicitations for it are
  * answered, nothing is announced, and no frame of ours carries it as sender. On the former link,
- * arp_ignore becomes 3 and arp_announce 2 while such an address exists. vip_net_drop() ends it.
- * RC_NOT_FOUND: not held. RC_IO: as it was.
+ * arp_ignore becomes 3 or 1 and arp_announce 2 while such an address exists. vip_net_drop() ends
+ * it. RC_NOT_FOUND: not held. RC_IO: as it was.
  */
 MUST_CHECK int vip_net_quiet(struct vip_net *net, const struct addr *address, struct err_info *err);
 

@@ -52,11 +52,29 @@ static bool answers_for_other_links(const struct machine *machine, int ifindex)
     return false;
 }
 
-static uint32_t choose_arp_ignore(const struct vip_net *net, const struct vip_arp *arp)
+/*
+ * With route_localnet on `lo` or under `all`, the kernel answers for addresses of host scope even
+ * with ARP_IGNORE_HOST. kube-proxy turns it on, and so do some programs for containers.
+ */
+static bool lacks_host_scope(struct vip_net *net, int ifindex)
+{
+    const struct netlink_link *lo = machine_loopback(&net->machine);
+    return (lo != NULL && lo->route_localnet) ||
+           netlink_routes_localnet(&net->machine.netlink, ifindex);
+}
+
+static uint32_t choose_arp_ignore(struct vip_net *net, const struct vip_arp *arp)
 {
     uint32_t of_all = 0;
     bool is_known = read_arp_ignore_of_all(&of_all);
-    if (ignores_host_scope(MAX(arp->ignore, of_all))) {
+    uint32_t effective = MAX(arp->ignore, of_all);
+    if (ignores_host_scope(effective) && effective != ARP_IGNORE_HOST) {
+        return arp->ignore;
+    }
+    if (lacks_host_scope(net, arp->ifindex)) {
+        return ARP_IGNORE_OTHER_LINKS;
+    }
+    if (effective == ARP_IGNORE_HOST) {
         return arp->ignore;
     }
     /* A hidden value may be 1 or 2, which 3 would override although they are stricter. */
@@ -89,16 +107,23 @@ void vip_net_hush_again(struct vip_net *net)
 struct hush_check {
     struct vip_net *net;
     uint32_t ignore_of_all;
+    int relies_on_host_scope; /* the first such link that is up, or 0 */
     bool is_changed;
 };
 
 static void check_hush(void *arg, const struct netlink_link *link)
 {
     struct hush_check *check = arg;
-    if (vip_net_find_arp(check->net, link->link.ifindex) != NULL &&
-        (!ignores_host_scope(MAX(link->arp_ignore, check->ignore_of_all)) ||
-         link->arp_announce < ARP_ANNOUNCE_BEST)) {
+    if (vip_net_find_arp(check->net, link->link.ifindex) == NULL) {
+        return;
+    }
+    if (!ignores_host_scope(MAX(link->arp_ignore, check->ignore_of_all)) ||
+        link->arp_announce < ARP_ANNOUNCE_BEST) {
         check->is_changed = true;
+    }
+    if (check->relies_on_host_scope == 0 && link->link.up && link->arp_ignore == ARP_IGNORE_HOST &&
+        check->ignore_of_all <= ARP_IGNORE_HOST) {
+        check->relies_on_host_scope = link->link.ifindex;
     }
 }
 
@@ -125,7 +150,8 @@ void vip_net_repair_hush(struct vip_net *net, uint64_t now_ms)
             &check.ignore_of_all); /* if hidden, the link must do it alone */
     }
     if (has_links && netlink_each_link(&net->machine.netlink, check_hush, &check, NULL) == RC_OK &&
-        check.is_changed) {
+        (check.is_changed ||
+         (check.relies_on_host_scope != 0 && lacks_host_scope(net, check.relies_on_host_scope)))) {
         vip_net_hush_again(net);
     }
 }

@@ -414,6 +414,50 @@ static void test_quiet(void **state)
     }
 }
 
+static void set_route_localnet(const char *link, int value)
+{
+    char path[100];
+    (void)snprintf(path, sizeof(path), "/proc/sys/net/ipv4/conf/%s/route_localnet", link);
+    int fd = open(path, O_WRONLY | O_CLOEXEC);
+    assert_int_equal(dprintf(fd, "%d", value), 1);
+    (void)close(fd);
+}
+
+static void test_quiet_with_route_localnet(void **state)
+{
+    static const char *const links[] = {"all", "lo"};
+    (void)state;
+    NEEDS_LAB();
+    struct addr addr = address(vips[0]);
+    for (size_t i = 0; i < ARRAY_LEN(links); i++) {
+        set_route_localnet(links[i], 1);
+        assert_int_equal(arp_ignore(), 0); /* also reads the links again */
+        hold(vips[0]);
+        assert_int_equal(vip_net_quiet(here, &addr, NULL), RC_OK);
+        assert_false(answered(vips[0]));
+        assert_answered("10.9.0.1:1");
+        drop(vips[0]);
+        assert_int_equal(arp_ignore(), 0);
+        set_route_localnet(links[i], 0);
+    }
+}
+
+static void test_route_localnet_may_come_later(void **state)
+{
+    (void)state;
+    NEEDS_LAB();
+    struct addr addr = address(vips[0]);
+    hold(vips[0]);
+    assert_int_equal(vip_net_quiet(here, &addr, NULL), RC_OK);
+    assert_int_equal(arp_ignore(), 3);
+    set_route_localnet("all", 1);
+    vip_net_repair_hush(here, here->arp_due_ms);
+    assert_false(answered(vips[0]));
+    drop(vips[0]);
+    assert_int_equal(arp_ignore(), 0);
+    set_route_localnet("all", 0);
+}
+
 static void test_an_address_taken_away_is_lost(void **state)
 {
     (void)state;
@@ -629,6 +673,8 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_what_is_somebodys_own_is_not_held, setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_rival_is_heard, setup, teardown),
         cmocka_unit_test_setup_teardown(test_quiet, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_quiet_with_route_localnet, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_route_localnet_may_come_later, setup, teardown),
         cmocka_unit_test_setup_teardown(test_an_address_taken_away_is_lost, setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_link_goes_down_and_up, setup, teardown),
         cmocka_unit_test_setup_teardown(test_the_gateway_answers, setup, teardown),
