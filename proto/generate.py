@@ -418,7 +418,7 @@ QUANTITY = r"[0-9]*\.?[0-9]+\s*"
 DURATION_PATTERN = rf"^\s*({QUANTITY}(m|(?i:d|h|s|ms|msec|(day|hr|hour|min|minute|sec|(milli)?second)s?))\s*)+$"
 SIZE_PATTERN = rf"^\s*\+?{QUANTITY}(?i:b|bytes?|[kmgt](b|ib?))?\s*$"
 CLUSTER_KINDS = {
-    "Settings": ("settings", "SettingsSpec", "The settings of Skein's nodes. Its name is `default`, or that of a router."),
+    "Settings": ("settings", "SettingsSpec", "The settings of the nodes. Its name is `default`, or that of a router."),
     "Shard": ("shards", "ShardSpec", "Assigns routes to a group of Skein nodes."),
     "NamespaceLimits": ("namespacelimits", "NamespaceSpec", "Skein's limits for the namespace of the same name."),
     "AddressList": ("addresslists", "AddressListSpec", "A set of networks that other objects name."),

@@ -119,7 +119,9 @@ static void translate(struct controller *self)
     kube_model_pause_status(self->model, self->addresses.options->no_status ||
                                              self->ledger.inputs.lacks_policies);
     services_publish(&self->services, self->model, time_mono_ms());
-    addresses_publish(&self->addresses, self->model);
+    addresses_publish(&self->addresses, self->model, time_mono_ms());
+    kube_model_set_always_signed(self->model, lease_was_always_signing(&self->lease));
+    kube_model_set_unreadable(self->model, self->ledger.inputs.held_namespaces);
     kube_set_oldest_version(self->model, self->ledger.oldest_version);
     tier_publish_holdings(&self->tier, !self->is_active);
     kube_model_update(self->model, &sink);
@@ -157,7 +159,7 @@ static bool knows_all_gateways(const struct inputs *inputs)
 {
     uint32_t needed = sources_kind_bit("Gateway") | sources_kind_bit("GatewayClass");
     return (inputs->listed & needed) == needed && !inputs->lacks_policies &&
-           (inputs->unreadable & sources_kind_bit("ListenerSet")) == 0;
+           (inputs->unreadable & ~inputs->listed & sources_kind_bit("ListenerSet")) == 0;
 }
 
 static void report(struct controller *self, uint64_t now)
@@ -329,7 +331,7 @@ static void on_progress(void *arg)
     self->progress_ms = time_mono_ms() + TICK_MS;
 }
 
-void controller_run(const struct options *options, const struct remote *api, const char *namespace_,
+void controller_run(const struct options *options, const struct remote *api,
                     const struct remote *nodes, struct probes *probes)
 {
     signal(SIGPIPE, SIG_IGN);
@@ -339,7 +341,7 @@ void controller_run(const struct options *options, const struct remote *api, con
         .model = kube_model_new(&options->model),
         .plugin = api->plugin,
         .probes = probes,
-        .addresses = {.options = options, .namespace_ = namespace_},
+        .addresses = {.options = options, .namespace_ = options->model.own_namespace},
         .tier = {.nodes = nodes,
                  .node_count = options->servers.count,
                  .ledger = &self.ledger,
@@ -351,9 +353,12 @@ void controller_run(const struct options *options, const struct remote *api, con
     self.tier.model = self.model;
     services_init(&self.services, &options->model, api);
     self.sources = sources_new(options, api, self.model, &self.addresses, &self.services);
-    ledger_init(&self.ledger, options->model.router_name);
+    ledger_init(&self.ledger, options->model.managed_by);
     reports_init(&self.reports, api, self.sources, self.model);
-    lease_init(&self.lease, options, api, namespace_);
+    if (options->namespaces.count > 0) {
+        self.reports.event_namespace = options->model.own_namespace;
+    }
+    lease_init(&self.lease, options, api);
     log_info("started", "version=%s kubernetes=%s lease=%s/%s", SKEIN_VERSION, api->url,
              self.lease.collection, self.lease.name);
     while (!stopping) {

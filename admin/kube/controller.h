@@ -69,14 +69,36 @@ struct lease {
     uint64_t leads_until_ms; /* this replica may write before that time */
 };
 
-void lease_init(struct lease *lease, const struct options *options, const struct remote *api,
-                const char *namespace_);
+void lease_init(struct lease *lease, const struct options *options, const struct remote *api);
+
+enum { CONTROLLER_ID_SIZE = 64 }; /* it is the value of a label */
+
+/* Replicas that share a Lease are one controller, so the Lease's name identifies it. Returns out.
+ */
+const char *lease_controller_id(const struct options *options, char out[CONTROLLER_ID_SIZE]);
+
+/* False if a version that did not sign its entries in a status may have held the Lease. */
+bool lease_was_always_signing(const struct lease *lease);
 
 /* A replica that is not eligible neither acquires nor renews the Lease. */
 void lease_step(struct lease *lease, bool is_eligible, uint64_t now);
 
 /* Hands the Lease back, which blocks for a few seconds at most, and frees everything. */
 void lease_deinit(struct lease *lease);
+
+/* ---- rivals.c ---- */
+
+struct rivals {
+    json_t *changes; /* object id -> the last change of its status: {"digest", "count", "time"} */
+    uint64_t sweep_ms;
+};
+
+/* Identifies the change from kube_model_observed to a patch. 0 if the object has no status. */
+json_int_t rivals_digest(json_t *observed, const json_t *patch);
+void rivals_note_write(struct rivals *rivals, const char *id, json_int_t digest, uint64_t now);
+bool rivals_must_yield(struct rivals *rivals, const char *id, json_int_t digest, uint64_t now);
+/* Adds the objects that are due for another attempt to the queue of struct reports. */
+void rivals_sweep(struct rivals *rivals, json_t *queue, uint64_t now);
 
 /* ---- reports.c ---- */
 
@@ -96,7 +118,10 @@ struct reports {
     struct report_slot {
         struct transfer transfer;
         char *id;
+        json_int_t digest; /* of its change */
     } slots[REPORT_SLOTS];
+    struct rivals rivals;
+    const char *event_namespace; /* for cluster-wide objects, if "default" is not writable */
     struct transfer event_transfer;
     json_t *event; /* in flight */
     uint64_t awaited_survey;
@@ -127,7 +152,7 @@ size_t reports_pending(const struct reports *reports);
 /* The loop of skein-kube. */
 
 /* Runs until SIGTERM or SIGINT. nodes has one element for each of options->servers. */
-void controller_run(const struct options *options, const struct remote *api, const char *namespace_,
+void controller_run(const struct options *options, const struct remote *api,
                     const struct remote *nodes, struct probes *probes);
 
 #endif

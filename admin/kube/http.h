@@ -11,7 +11,12 @@
 #include <curl/curl.h>
 #include <string.h>
 
-/* Shorthands that change JSON values. */
+/* Shorthands for JSON values. */
+
+static inline const char *label_of(const json_t *object, const char *key)
+{
+    return text_of(json_object_get(value_at(object, "metadata.labels"), key));
+}
 
 /* Takes the reference to value. */
 static inline void value_replace(json_t **slot, json_t *value)

@@ -3,31 +3,65 @@
  */
 #include "admin/kube/controller.h"
 
+#include "node/base/ascii.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
+#include "node/tls/crypto.h"
 #include "proto/codec/json.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <unistd.h>
 
 enum { REQUEST_MS = 3000, POLL_MS = 1000 };
 
-void lease_init(struct lease *lease, const struct options *options, const struct remote *api,
-                const char *namespace_)
+/* Only a Lease that this version or a later one has created has this annotation. */
+#define SIGNS_ANNOTATION "skein.dev/signs-status"
+
+/* NAMESPACE/NAME (mem_free). */
+static char *reference_of(const struct options *options)
 {
-    *lease = (struct lease){.api = api, .duration_ms = options->lease_s * 1000};
     if (options->lease != NULL) {
-        namespace_ = options->lease;
-        lease->name = mem_strdup(strchr(options->lease, '/') + 1);
-    } else if (strcmp(options->model.router_name, "default") == 0) {
-        lease->name = mem_strdup("skein-kube");
-    } else {
-        lease->name = mem_printf("skein-kube-%s", options->model.router_name);
+        return mem_strdup(options->lease);
     }
-    lease->collection = mem_printf("/apis/coordination.k8s.io/v1/namespaces/%.*s/leases",
-                                   (int)strcspn(namespace_, "/"), namespace_);
+    bool is_default = strcmp(options->model.router_name, "default") == 0;
+    return mem_printf("%s/skein-kube%s%s", options->model.own_namespace, is_default ? "" : "-",
+                      is_default ? "" : options->model.router_name);
+}
+
+/* The chart computes the same. */
+const char *lease_controller_id(const struct options *options, char out[CONTROLLER_ID_SIZE])
+{
+    enum { HASH_BYTES = 4, PREFIX_LEN = CONTROLLER_ID_SIZE - 2 * HASH_BYTES - 2 };
+    char *text = reference_of(options);
+    text[strcspn(text, "/")] = '.';
+    if (snprintf(out, CONTROLLER_ID_SIZE, "%s", text) >= CONTROLLER_ID_SIZE) {
+        uint8_t hash[SHA256_BYTES];
+        crypto_sha256(text, strlen(text), hash);
+        out[PREFIX_LEN] = '-';
+        (void)hex_encode(hash, HASH_BYTES, out + PREFIX_LEN + 1);
+    }
+    mem_free(text);
+    return out;
+}
+
+bool lease_was_always_signing(const struct lease *lease)
+{
+    return json_object_get(value_at(lease->record, "metadata.annotations"), SIGNS_ANNOTATION);
+}
+
+void lease_init(struct lease *lease, const struct options *options, const struct remote *api)
+{
+    char *reference = reference_of(options);
+    *lease = (struct lease){.api = api,
+                            .duration_ms = options->lease_s * 1000,
+                            .name = mem_strdup(strchr(reference, '/') + 1),
+                            .collection =
+                                mem_printf("/apis/coordination.k8s.io/v1/namespaces/%.*s/leases",
+                                           (int)strcspn(reference, "/"), reference)};
+    mem_free(reference);
     char host[65] = "";
     (void)gethostname(host, sizeof(host) - 1);
     lease->identity = options->identity != NULL
@@ -51,7 +85,8 @@ static void write_record(struct lease *lease, const char *holder)
 {
     bool exists = lease->record != NULL;
     json_t *record = exists ? json_deep_copy(lease->record)
-                            : json_pack("{s:{s:s}}", "metadata", "name", lease->name);
+                            : json_pack("{s{ss s{ss}}}", "metadata", "name", lease->name,
+                                        "annotations", SIGNS_ANNOTATION, "true");
     json_t *spec = value_child(record, "spec");
     char text[TIME_TEXT_MAX];
     json_t *micro_time = json_sprintf("%.23s000Z", time_format_wall(time_wall_ms(), text));

@@ -45,7 +45,7 @@ bool ledger_manages(const struct kind *kind)
 {
     return kind->namespaced ? !is_named(kind, "Endpoint") && !is_named(kind, "EndpointDrain")
                             : is_named(kind, "Namespace") || is_named(kind, "Listener") ||
-                                  is_named(kind, "Shard");
+                                  is_named(kind, "Shard") || is_named(kind, "VirtualAddress");
 }
 
 /* ---- digests ---- */
@@ -96,6 +96,11 @@ static uint64_t digest(json_t *value, const char *skipped)
 uint64_t ledger_digest(json_t *value)
 {
     return digest(value, NULL);
+}
+
+uint64_t ledger_digest_without(json_t *value, const char *skipped)
+{
+    return digest(value, skipped);
 }
 
 static uint64_t digest_endpoint(json_t *spec)
@@ -507,6 +512,10 @@ void ledger_forget_observations(struct ledger *ledger)
 /* An object stays as it is if its writer knew a kind that this process cannot read. */
 static bool is_held(const struct ledger *ledger, const struct entry *entry)
 {
+    const char *scope = strchr(entry->id, '/') + 1;
+    if (json_object_getn(ledger->inputs.held_namespaces, scope, strcspn(scope, "/")) != NULL) {
+        return true;
+    }
     /* Without a restricted route, whose successor is held, a wider one would get its requests. */
     if (ledger->inputs.lacks_policies && entry_is_route(entry) &&
         (entry->document != NULL || !entry->footprints[STORED].is_open)) {

@@ -141,6 +141,8 @@ void ledger_deinit(struct ledger *ledger);
 bool ledger_manages(const struct kind *kind);
 bool entry_is_route(const struct entry *entry);
 uint64_t ledger_digest(json_t *value);
+/* skipped has names of members, each after a dot, with spaces between them. */
+uint64_t ledger_digest_without(json_t *value, const char *skipped);
 
 struct entry *ledger_find(const struct ledger *ledger, const char *id);
 /* Finds or adds an entry. An Endpoint's name, BACKEND/ADDRESS, stands for its Backend. */

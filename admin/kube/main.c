@@ -39,13 +39,17 @@ static int run(struct options *options, struct err_info *err)
         nodes[i].multi = api.multi;
         rc = credentials_for_node(options, options->servers.items[i], &nodes[i], err);
     }
+    rc = rc == RC_OK ? options_set_namespace(options, namespace_, err) : rc;
     rc = rc == RC_OK ? read_service_ca(options, &service_ca, err) : rc;
     rc = rc == RC_OK ? probes_open(&probes, options->listen, err) : rc;
     if (rc == RC_OK) {
         options->model.service_ca = service_ca;
+        char id[CONTROLLER_ID_SIZE];
+        options->model.controller_id = lease_controller_id(options, id);
         log_setup(LOG_LEVEL_INFO, options->log_json, "skein-kube");
         log_output_start();
-        controller_run(options, &api, namespace_, nodes, &probes);
+        controller_run(options, &api, nodes, &probes);
+        options->model.controller_id = NULL;
         probes_close(&probes);
         log_output_flush();
     }

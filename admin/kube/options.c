@@ -5,11 +5,13 @@
 
 #include "admin/kube/sources.h"
 #include "node/base/cidr.h"
+#include "proto/selector.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+enum { NAMESPACES_MAX = 32 }; /* each takes up to 18 connections to the API server */
 enum flag_type { FLAG_TEXT, FLAG_LIST, FLAG_SECONDS, FLAG_SWITCH };
 
 /* The length of the lower-case DNS name at the start of the text. */
@@ -27,6 +29,20 @@ static bool is_name(const char *text)
 static bool is_short_name(const char *text)
 {
     return is_name(text) && strlen(text) <= 63;
+}
+
+static bool is_namespace(const char *text)
+{
+    return is_short_name(text) && strchr(text, '.') == NULL;
+}
+
+static bool is_selector(const char *text)
+{
+    struct err_info err = {0};
+    struct selector *selector = NULL;
+    int rc = selector_parse(text, &selector, &err);
+    selector_free(selector);
+    return rc == RC_OK;
 }
 
 static bool is_reference(const char *text)
@@ -48,6 +64,11 @@ static bool is_ip(const char *text)
 {
     struct in6_addr ip;
     return inet_pton(AF_INET, text, &ip) == 1 || inet_pton(AF_INET6, text, &ip) == 1;
+}
+
+static bool is_host_name(const char *text)
+{
+    return is_name(text) && !is_ip(text);
 }
 
 static bool is_address(const char *text)
@@ -136,6 +157,20 @@ static const struct flag {
      "Default: /var/run/secrets/kubernetes.io/serviceaccount."},
     {"--router-name", "NAME", FLAG_TEXT, AT(model.router_name), is_short_name,
      "Lower-case name in Route status and on managed objects. Default: default."},
+    {"--named-router", "", FLAG_SWITCH, AT(model.is_named), NULL,
+     "Serve only classes that name this router, and give each Shard its own status entry."},
+    {"--managed-by", "NAME", FLAG_TEXT, AT(model.managed_by), is_short_name,
+     "Name on managed objects in Skein, which must never change. Default: the router name."},
+    {"--namespace", "NAME", FLAG_LIST, AT(namespaces), is_namespace,
+     "Read only this namespace and the controller's own. Repeatable, up to 32 times."},
+    {"--route-selector", "SELECTOR", FLAG_TEXT, AT(model.route_selector), is_selector,
+     "Serve only the OpenShift Routes with these labels, such as type=internal."},
+    {"--route-namespace-selector", "SELECTOR", FLAG_TEXT, AT(model.route_namespace_selector),
+     is_selector, "Serve only the OpenShift Routes of namespaces with these labels."},
+    {"--require-shard", "", FLAG_SWITCH, AT(model.requires_shard), NULL,
+     "Serve no route while there is no Shard, instead of all routes."},
+    {"--canonical-hostname", "NAME", FLAG_TEXT, AT(model.canonical_hostname), is_host_name,
+     "Lower-case DNS name of the router in Route status. Default: a published host name."},
     {"--domain", "DOMAIN", FLAG_TEXT, AT(model.domain), is_name,
      "Lower-case domain for Routes without a host."},
     {"--shared-hosts", "", FLAG_SWITCH, AT(model.shared_hosts), NULL,
@@ -275,6 +310,14 @@ int options_parse(int argc, char **argv, struct options *options, struct err_inf
                            &options->model.last_target);
     options->model.service_annotations = options->service_annotations.items;
     options->model.service_annotation_count = options->service_annotations.count;
+    if (options->namespaces.count > NAMESPACES_MAX) {
+        return err_set(err, RC_INVALID, "--namespace: at most %d values", NAMESPACES_MAX);
+    }
+    options->model.namespaces = options->namespaces.items;
+    options->model.namespace_count = options->namespaces.count;
+    if (options->model.managed_by == NULL) {
+        options->model.managed_by = options->model.router_name;
+    }
     options->model.http3 = options->http3;
     options->model.classes = options->ingress_classes.items;
     options->model.class_count = options->ingress_classes.count;
@@ -283,6 +326,24 @@ int options_parse(int argc, char **argv, struct options *options, struct err_inf
     }
     for (size_t i = 0; i < options->ignored_kinds.count; i++) {
         options->model.ignores_routes |= strcmp(options->ignored_kinds.items[i], "Route") == 0;
+    }
+    return RC_OK;
+}
+
+int options_set_namespace(struct options *options, const char *namespace_, struct err_info *err)
+{
+    options->model.own_namespace = namespace_;
+    for (const struct flag *flag = FLAGS; flag < FLAGS + ARRAY_LEN(FLAGS); flag++) {
+        bool is_watched = flag->is_valid == is_service_port ||
+                          (flag->is_valid == is_reference && flag->offset != AT(lease) &&
+                           flag->offset != AT(model.waf_backend));
+        const char *value = is_watched ? *(const char **)((char *)options + flag->offset) : NULL;
+        char scope[256];
+        snprintf(scope, sizeof(scope), "%s", value != NULL ? value : namespace_);
+        scope[strcspn(scope, "/")] = '\0';
+        if (!kube_reads_namespace(&options->model, scope)) {
+            return err_set(err, RC_INVALID, "%s %s needs --namespace %s", flag->name, value, scope);
+        }
     }
     return RC_OK;
 }

@@ -18,6 +18,7 @@ struct option_list {
 struct options {
     struct kube_options model;
     struct option_list servers, addresses, ignored_kinds, ingress_classes, service_annotations;
+    struct option_list namespaces;
     const char *kubeconfig, *context, *account_dir;
     const char *token_file, *ca, *cert, *key;
     const char *listen, *lease, *identity, *publish_service, *service_ca;
@@ -27,6 +28,9 @@ struct options {
 };
 
 MUST_CHECK int options_parse(int argc, char **argv, struct options *options, struct err_info *err);
+/* Records the controller's namespace. Fails if a flag names an object that it would not read. */
+MUST_CHECK int options_set_namespace(struct options *options, const char *namespace_,
+                                     struct err_info *err);
 void options_print_help(bool as_man_page);
 
 #endif

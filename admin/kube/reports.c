@@ -32,6 +32,7 @@ void reports_init(struct reports *reports, const struct remote *api, const struc
                                 .queue = json_object(),
                                 .retries = json_object(),
                                 .resolved = json_object(),
+                                .rivals.changes = json_object(),
                                 .events = json_object()};
 }
 
@@ -47,6 +48,7 @@ void reports_deinit(struct reports *reports)
     json_decref(reports->retries);
     json_decref(reports->events);
     json_decref(reports->resolved);
+    json_decref(reports->rivals.changes);
 }
 
 /* Kubernetes keeps whole seconds. */
@@ -102,13 +104,17 @@ void reports_add_event(struct reports *reports, json_t *involved, const char *re
         snprintf(name + len, sizeof(name) - len, ".%" PRIu64, (uint64_t)time_wall_ms() / 1000);
     }
     timestamp(time);
+    involved = json_deep_copy(involved);
+    if (text_at_is(involved, "namespace", "") && reports->event_namespace != NULL) {
+        json_object_set_new(involved, "namespace", json_string(reports->event_namespace));
+    }
     const char *scope =
         text_at_is(involved, "namespace", "") ? "default" : text_at(involved, "namespace");
     json_t *body =
         json_pack("{s:{s:s,s:s},s:o,s:s,s:s,s:s,s:{s:s},s:s,s:s,s:i}", "metadata", "name", name,
-                  "namespace", scope, "involvedObject", json_deep_copy(involved), "type", "Warning",
-                  "reason", reason, "message", message, "source", "component", "skein-kube",
-                  "firstTimestamp", time, "lastTimestamp", time, "count", 1);
+                  "namespace", scope, "involvedObject", involved, "type", "Warning", "reason",
+                  reason, "message", message, "source", "component", "skein-kube", "firstTimestamp",
+                  time, "lastTimestamp", time, "count", 1);
     json_object_set_new(reports->events, name,
                         json_pack("{s:o,s:I}", "body", body, "added", (json_int_t)now));
 }
@@ -142,7 +148,10 @@ static long finish(struct reports *reports, struct transfer *transfer, const cha
 static void finish_status(struct reports *reports, struct report_slot *slot, uint64_t now)
 {
     long status = finish(reports, &slot->transfer, slot->id, now);
-    reports->status_writes += status == 200;
+    if (status == 200) {
+        reports->status_writes++;
+        rivals_note_write(&reports->rivals, slot->id, slot->digest, now);
+    }
     if (is_transient(status) || status == 403 || status == 404 || status == 409) {
         bool is_first = json_object_size(reports->retries) == 0;
         if (json_object_get(reports->retries, slot->id) == NULL) {
@@ -153,18 +162,30 @@ static void finish_status(struct reports *reports, struct report_slot *slot, uin
     MEM_FREE(slot->id);
 }
 
-static void start_status(struct reports *reports, struct report_slot *slot, const char *id)
+static void start_status(struct reports *reports, struct report_slot *slot, const char *id,
+                         uint64_t now)
 {
     char time[TIME_TEXT_MAX];
     json_t *patch = kube_model_status(reports->model, id, timestamp(time));
-    if (patch != NULL) {
+    if (patch == NULL) {
+        return;
+    }
+    json_t *observed = kube_model_observed(reports->model, id);
+    slot->digest = rivals_digest(observed, patch);
+    if (rivals_must_yield(&reports->rivals, id, slot->digest, now)) {
+        reports_add_event(reports, value_at(observed, "involved"), "StatusContended",
+                          "another controller keeps rewriting the status, so Skein leaves it alone "
+                          "for an hour; give them different classes, or one of them --no-status",
+                          true, now);
+    } else {
         char *body = json_text(patch, 0), *path = sources_path(reports->sources, id);
         slot->id = mem_strdup(id);
         transfer_start(&slot->transfer, reports->api, "PATCH", body, REQUEST_MS, "%s/status", path);
         mem_free(path);
         mem_free(body);
-        json_decref(patch);
     }
+    json_decref(observed);
+    json_decref(patch);
 }
 
 static void step_events(struct reports *reports, uint64_t now)
@@ -198,6 +219,7 @@ void reports_step(struct reports *reports, uint64_t surveys_done, uint64_t now)
         json_object_update_missing(reports->queue, reports->retries);
         value_replace(&reports->retries, json_object());
     }
+    rivals_sweep(&reports->rivals, reports->queue, now);
     step_events(reports, now);
     uint64_t turn_end = time_mono_ms() + TURN_MS;
     for (struct report_slot *slot = reports->slots; slot < reports->slots + REPORT_SLOTS; slot++) {
@@ -214,7 +236,7 @@ void reports_step(struct reports *reports, uint64_t surveys_done, uint64_t now)
                 curl_multi_wakeup(reports->api->multi);
                 return;
             }
-            start_status(reports, slot, json_object_iter_key(first));
+            start_status(reports, slot, json_object_iter_key(first), now);
             json_object_del(reports->queue, json_object_iter_key(first));
         }
     }

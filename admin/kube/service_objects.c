@@ -49,11 +49,15 @@ static void keep_port_fields(json_t *spec, const json_t *stored_ports)
 json_t *service_updated(const json_t *stored, const json_t *wanted, json_t *selector)
 {
     json_t *service = json_deep_copy(stored != NULL ? stored : wanted);
+    json_object_del(service, "nodes");
     json_t *metadata = value_child(service, "metadata"), *spec = value_child(service, "spec");
     json_t *annotations = value_child(metadata, "annotations");
     json_t *record = json_loads(text_of(json_object_get(annotations, KEYS_ANNOTATION)), 0, NULL);
     if (!json_is_object(record)) {
         value_replace(&record, json_object());
+    }
+    if (value_at(metadata, "ownerReferences") == NULL) {
+        json_object_set(metadata, "ownerReferences", value_at(wanted, "metadata.ownerReferences"));
     }
     /* These would send the Gateway's traffic elsewhere, or take the traffic of others. */
     json_object_del(spec, "externalIPs");
@@ -71,14 +75,18 @@ json_t *service_updated(const json_t *stored, const json_t *wanted, json_t *sele
     return service;
 }
 
-json_t *slices_endpoints(json_t *slices, const char *family)
+json_t *slices_endpoints(json_t *slices, const char *service, const char *family)
 {
     static const char *const fields[] = {"addresses", "conditions", "nodeName", "zone",
                                          "targetRef"};
-    json_t *all = json_array(), *slice;
+    json_t *all = NULL, *slice;
     const char *path;
     json_object_foreach(slices, path, slice)
     {
+        if (strcmp(label_of(slice, SLICE_SERVICE_LABEL), service) != 0) {
+            continue;
+        }
+        all = all != NULL ? all : json_array();
         const json_t *endpoints =
             text_at_is(slice, "addressType", family) ? value_at(slice, "endpoints") : NULL;
         for (size_t i = 0;
@@ -101,6 +109,7 @@ json_t *slice_new(const struct kube_options *options, const json_t *service, con
     json_t *labels = json_pack("{ss ss ss ss}", SLICE_SERVICE_LABEL, name, SLICE_MANAGER_LABEL,
                                SLICE_MANAGER, OWNER_LABEL, options->router_name,
                                SLICE_GATEWAY_LABEL, kube_service_gateway(options, service));
+    json_object_set_new(labels, CONTROLLER_LABEL, json_string(options->controller_id));
     json_t *owner = json_pack("{ss ss ss ss sb}", "apiVersion", "v1", "kind", "Service", "name",
                               name, "uid", uid, "controller", true);
     json_t *slice = json_pack("{s{so ss so s[o]} ss}", "metadata", "name",

@@ -52,11 +52,6 @@ void services_deinit(struct gateway_services *self)
 
 /* ---- reading ---- */
 
-static const char *label_of(const json_t *object, const char *key)
-{
-    return text_of(json_object_get(value_at(object, "metadata.labels"), key));
-}
-
 static char *path_of(const json_t *object, bool is_slice)
 {
     return mem_printf("%s/v1/namespaces/%s/%s/%s", is_slice ? "/apis/discovery.k8s.io" : "/api",
@@ -94,13 +89,20 @@ static bool reads_gateways(const struct gateway_services *self, const char *kind
     return self != NULL && self->options->nodes_service != NULL && strcmp(kind, "Gateway") == 0;
 }
 
+static bool is_beside_nodes(const struct gateway_services *self, const json_t *object)
+{
+    const char *namespace_ = text_at(object, "metadata.namespace");
+    size_t len = strcspn(self->options->nodes_service, "/");
+    return strlen(namespace_) == len && strncmp(namespace_, self->options->nodes_service, len) == 0;
+}
+
 void services_see(struct gateway_services *self, const char *kind, json_t *object, bool exists)
 {
     if (reads_gateways(self, kind)) {
         const char *uid = text_at(object, "metadata.uid");
         bool stays = exists && value_at(object, "metadata.deletionTimestamp") == NULL;
         if (stays != (json_object_get(self->gateways, uid) != NULL)) {
-            store(self, self->gateways, uid, stays ? json_true() : NULL);
+            store(self, self->gateways, uid, stays ? value_at(object, "metadata.namespace") : NULL);
         }
     }
     struct service_objects *objects = objects_of(self, kind);
@@ -109,38 +111,51 @@ void services_see(struct gateway_services *self, const char *kind, json_t *objec
     }
     bool is_slice = objects == &self->slices;
     bool is_ours = *kube_service_gateway(self->options, object) != '\0';
-    const char *name = text_at(object, "metadata.name");
     if (is_slice) {
         is_ours = strcmp(label_of(object, SLICE_MANAGER_LABEL), SLICE_MANAGER) == 0 &&
-                  strcmp(label_of(object, OWNER_LABEL), self->options->router_name) == 0;
-        name = label_of(object, SLICE_SERVICE_LABEL);
+                  kube_is_written_by(self->options, object);
     }
     char *path = path_of(object, is_slice);
-    char *service = mem_printf("%s/%s", text_at(object, "metadata.namespace"), name);
-    bool is_of_nodes = !is_ours && strcmp(service, self->options->nodes_service) == 0;
+    bool is_of_nodes = !is_ours && is_beside_nodes(self, object);
     if (!exists && is_ours && self->wanted != NULL) {
         delay_creation(self, path, time_mono_ms() + RECREATE_MS);
     }
     store(self, objects->ours, path, exists && is_ours ? object : NULL);
     store(self, objects->of_nodes, path, exists && is_of_nodes ? object : NULL);
     json_object_del(objects->unlisted, path);
-    mem_free(service);
     mem_free(path);
 }
 
-void services_list_begin(struct gateway_services *self, const char *kind)
+static bool is_in_scope(const char *namespace_, const char *scope)
 {
-    if (reads_gateways(self, kind)) {
-        json_object_clear(self->gateways);
+    return scope == NULL || strcmp(namespace_, scope) == 0;
+}
+
+void services_list_begin(struct gateway_services *self, const char *kind, const char *scope)
+{
+    const char *key;
+    json_t *value;
+    void *next;
+    json_t *gateways = reads_gateways(self, kind) ? self->gateways : NULL;
+    json_object_foreach_safe(gateways, next, key, value)
+    {
+        if (is_in_scope(text_of(value), scope)) {
+            json_object_del(gateways, key);
+        }
     }
     struct service_objects *objects = objects_of(self, kind);
-    if (objects != NULL) {
-        json_object_update(objects->unlisted, objects->ours);
-        json_object_update(objects->unlisted, objects->of_nodes);
+    for (size_t i = 0; objects != NULL && i < 2; i++) {
+        json_t *map = i == 0 ? objects->ours : objects->of_nodes;
+        json_object_foreach(map, key, value)
+        {
+            if (is_in_scope(text_at(value, "metadata.namespace"), scope)) {
+                json_object_set(objects->unlisted, key, value);
+            }
+        }
     }
 }
 
-void services_list_end(struct gateway_services *self, const char *kind)
+void services_list_end(struct gateway_services *self, const char *kind, const char *scope)
 {
     struct service_objects *objects = objects_of(self, kind);
     if (objects == NULL) {
@@ -148,21 +163,47 @@ void services_list_end(struct gateway_services *self, const char *kind)
     }
     const char *path;
     json_t *object;
-    json_object_foreach(objects->unlisted, path, object)
+    void *next;
+    json_object_foreach_safe(objects->unlisted, next, path, object)
     {
-        store(self, objects->ours, path, NULL);
-        store(self, objects->of_nodes, path, NULL);
+        if (is_in_scope(text_at(object, "metadata.namespace"), scope)) {
+            store(self, objects->ours, path, NULL);
+            store(self, objects->of_nodes, path, NULL);
+            json_object_del(objects->unlisted, path);
+        }
     }
-    json_object_clear(objects->unlisted);
+}
+
+/*
+ * The name of the Service that has the endpoints for a Gateway's Service. A tenant may be able to
+ * edit the latter, so without a wanted Service the stored slice says which one it is.
+ */
+static const char *nodes_name(const struct gateway_services *self, const json_t *wanted,
+                              const json_t *slice)
+{
+    const char *stored = label_of(slice, SLICE_NODES_LABEL);
+    if (value_at(wanted, "nodes") == NULL && *stored != '\0') {
+        return stored;
+    }
+    return strchr(text_at_or(wanted, "nodes", self->options->nodes_service), '/') + 1;
+}
+
+static const json_t *find_nodes(const struct gateway_services *self, const char *name)
+{
+    const char *main_service = self->options->nodes_service;
+    char *path = mem_printf("/api/v1/namespaces/%.*s/services/%s", (int)strcspn(main_service, "/"),
+                            main_service, name);
+    const json_t *service = json_object_get(self->services.of_nodes, path);
+    mem_free(path);
+    return service;
 }
 
 /* In the nodes' own namespace, Kubernetes maintains the endpoints even without the controller. */
-static json_t *selector_for(const struct gateway_services *self, const json_t *service)
+static json_t *selector_for(const struct gateway_services *self, const json_t *service,
+                            const char *nodes)
 {
-    const json_t *nodes = json_object_iter_value(json_object_iter(self->services.of_nodes));
-    bool is_beside =
-        text_at_is(service, "metadata.namespace", text_at(nodes, "metadata.namespace"));
-    return is_beside ? value_at(nodes, "spec.selector") : NULL;
+    return is_beside_nodes(self, service) ? value_at(find_nodes(self, nodes), "spec.selector")
+                                          : NULL;
 }
 
 /* If several objects have a target, the oldest one names its holder. */
@@ -197,7 +238,7 @@ void services_publish(struct gateway_services *self, struct kube *model, uint64_
     }
     json_object_foreach(self->services.ours, key, value)
     {
-        if (selector_for(self, value) != NULL) {
+        if (selector_for(self, value, nodes_name(self, NULL, NULL)) != NULL) {
             add_targets(current, value, kube_service_gateway(self->options, value), false);
         }
     }
@@ -336,7 +377,7 @@ static void finish_write(struct gateway_services *self, struct service_slot *slo
 static void compare_slices(struct gateway_services *self, const char *family, json_t *surplus,
                            uint64_t now)
 {
-    json_t *endpoints = slices_endpoints(self->slices.of_nodes, family), *service;
+    json_t *by_nodes = json_object(), *service;
     const char *key;
     json_object_foreach(self->services.ours, key, service)
     {
@@ -347,12 +388,22 @@ static void compare_slices(struct gateway_services *self, const char *family, js
             wanted = NULL; /* anyone can name a Gateway as the owner of a Service */
         }
         json_t *slice = slice_new(self->options, service, wanted, family);
-        json_object_set_new(slice, "endpoints",
-                            selector_for(self, service) != NULL ? json_array()
-                                                                : json_incref(endpoints));
         char *path = path_of(slice, true);
         const json_t *stored = json_object_get(self->slices.ours, path);
-        if (json_object_size(self->slices.of_nodes) == 0) { /* even no pods give an empty slice */
+        const char *nodes = nodes_name(self, wanted, stored);
+        json_object_set_new(value_at(slice, "metadata.labels"), SLICE_NODES_LABEL,
+                            json_string(nodes));
+        if (json_object_get(by_nodes, nodes) == NULL) {
+            json_object_set_new(by_nodes, nodes,
+                                slices_endpoints(self->slices.of_nodes, nodes, family));
+        }
+        json_object_set_new(slice, "endpoints", json_array());
+        if (selector_for(self, service, nodes) == NULL) {
+            json_object_set(slice, "endpoints", json_object_get(by_nodes, nodes));
+        }
+        /* Even no pods give an empty slice, so the nodes' Service is being replaced. */
+        if (json_object_get(by_nodes, nodes) == NULL &&
+            strcmp(nodes, nodes_name(self, NULL, stored)) == 0) {
             json_object_set(slice, "endpoints", value_at(stored, "endpoints"));
         }
         bool is_needed = family == FAMILIES[0] || json_array_size(value_at(slice, "endpoints")) > 0;
@@ -367,7 +418,7 @@ static void compare_slices(struct gateway_services *self, const char *family, js
         mem_free(path);
         json_decref(slice);
     }
-    json_decref(endpoints);
+    json_decref(by_nodes);
 }
 
 static void compare_services(struct gateway_services *self, json_t *surplus, uint64_t now)
@@ -376,8 +427,9 @@ static void compare_services(struct gateway_services *self, json_t *surplus, uin
     json_t *value;
     json_object_foreach(self->services.ours, key, value)
     {
-        json_t *wanted = json_object_get(self->wanted, kube_service_gateway(self->options, value));
-        if (wanted == NULL || json_object_size(wanted) > 0) {
+        const char *gateway = kube_service_gateway(self->options, value);
+        json_t *wanted = json_object_get(self->wanted, gateway);
+        if (wanted != NULL ? json_object_size(wanted) > 0 : strcmp(gateway, KUBE_NO_GATEWAY) != 0) {
             json_object_set(surplus, key, value);
         }
     }
@@ -385,12 +437,16 @@ static void compare_services(struct gateway_services *self, json_t *surplus, uin
     {
         char *path = path_of(value, false);
         const json_t *stored = json_object_get(self->services.ours, path);
+        const char *owner = stored != NULL ? kube_service_gateway(self->options, stored) : key;
         if (json_object_size(value) > 0 &&
-            (stored == NULL || strcmp(kube_service_gateway(self->options, stored), key) == 0)) {
+            (strcmp(owner, key) == 0 || strcmp(owner, KUBE_NO_GATEWAY) == 0)) {
+            const char *nodes = nodes_name(self, value, NULL);
             struct service_write write = {
                 path, key, stored, value,
-                service_updated(stored, value, selector_for(self, value))};
-            attempt_write(self, &write, now);
+                service_updated(stored, value, selector_for(self, value, nodes))};
+            if (find_nodes(self, nodes) != NULL) {
+                attempt_write(self, &write, now);
+            }
             json_decref(write.updated);
             json_object_del(surplus, path);
         }
@@ -435,7 +491,8 @@ void services_step(struct gateway_services *self, bool leads, uint64_t now)
         }
     }
     /* While the nodes' Service is being replaced, the last endpoints are better than none. */
-    if (json_object_size(self->services.of_nodes) == 0) {
+    if (self->options->nodes_service == NULL ||
+        find_nodes(self, nodes_name(self, NULL, NULL)) == NULL) {
         self->pending = 0;
         return;
     }

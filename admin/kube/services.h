@@ -20,10 +20,11 @@ struct gateway_services {
     json_t *translated; /* as in kube_sink.services */
     json_t *wanted;     /* the same once Skein has it; with NULL, only endpoints are written */
     struct service_objects {
-        json_t *ours, *of_nodes;
+        json_t *ours;
+        json_t *of_nodes; /* the others in the namespace of the nodes */
         json_t *unlisted; /* those that the running list has not had yet */
     } services, slices;
-    json_t *gateways; /* the UIDs of those that exist and are not being deleted */
+    json_t *gateways; /* UID -> namespace, of those that exist and are not being deleted */
     json_t *targets;  /* port -> {"holder", "created", "released"} */
     json_t *attempts; /* path -> {"intent", "count", "due", "hold", "pass", "gateway", "refusal"} */
     struct service_slot {
@@ -40,10 +41,13 @@ void services_init(struct gateway_services *self, const struct kube_options *opt
                    const struct remote *api);
 void services_deinit(struct gateway_services *self);
 
-/* These three read Services, EndpointSlices and Gateways, and accept NULL for self. */
-void services_list_begin(struct gateway_services *self, const char *kind);
+/*
+ * These three read Services, EndpointSlices and Gateways, and accept NULL for self. scope is the
+ * namespace of a list, or NULL for all.
+ */
+void services_list_begin(struct gateway_services *self, const char *kind, const char *scope);
 void services_see(struct gateway_services *self, const char *kind, json_t *object, bool exists);
-void services_list_end(struct gateway_services *self, const char *kind);
+void services_list_end(struct gateway_services *self, const char *kind, const char *scope);
 
 /* Tells the model which target ports are in use, and which writes were refused. */
 void services_publish(struct gateway_services *self, struct kube *model, uint64_t now);
@@ -56,12 +60,13 @@ void services_step(struct gateway_services *self, bool leads, uint64_t now);
 #define SLICE_MANAGER       "gateway.skein.dev"
 #define SLICE_SERVICE_LABEL "kubernetes.io/service-name"
 #define SLICE_GATEWAY_LABEL "skein.dev/gateway-uid"
+#define SLICE_NODES_LABEL   "skein.dev/nodes-service" /* the Service whose endpoints it copies */
 
 /* The stored Service, which may be NULL, with the wanted fields. Fields of others stay. */
 json_t *service_updated(const json_t *stored, const json_t *wanted, json_t *selector);
 
-/* The endpoints of one address family in a map of slices. */
-json_t *slices_endpoints(json_t *slices, const char *family);
+/* The endpoints of a Service in one address family. NULL if the map has no slice of it. */
+json_t *slices_endpoints(json_t *slices, const char *service, const char *family);
 
 /* The slice of a stored Service, without endpoints. It has no ports unless wanted has some. */
 json_t *slice_new(const struct kube_options *options, const json_t *service, const json_t *wanted,

@@ -9,6 +9,7 @@
 #include "node/base/rng.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 enum {
     PAGE_TIMEOUT_MS = 30000,
@@ -57,7 +58,11 @@ static const struct resource {
     {"NamespaceLimits", "/apis/skein.dev", "namespacelimits", OPTIONAL, 500, {"v1alpha1"}},
     {"AddressList", "/apis/skein.dev", "addresslists", OPTIONAL, 20, {"v1alpha1"}},
     {"Middleware", "/apis/traefik.io", "middlewares", POLICY, 500, {"v1alpha1"}},
+    {"VirtualAddress", "/apis/skein.dev", "virtualaddresses", OPTIONAL, 500, {"v1alpha1"}},
 };
+
+static const char CLUSTER_WIDE[] = " Namespace IngressClass GatewayClass Settings Shard "
+                                   "NamespaceLimits AddressList VirtualAddress ";
 
 static const char SECRET_FILTER[] = "&fieldSelector=type!%3Dhelm.sh/release.v1,"
                                     "type!%3Dkubernetes.io/service-account-token,"
@@ -69,6 +74,8 @@ enum activity { LISTING, WATCHING, CHECKING_SERVER, AWAITING_CRD, IGNORED };
 
 struct source {
     const struct resource *resource;
+    const char *namespace_; /* NULL for all */
+    bool is_guest;
     struct transfer transfer;
     enum knowledge knowledge;
     enum activity activity;
@@ -89,7 +96,9 @@ struct sources {
     struct gateway_services *services;
     struct discovery discovery;
     uint64_t watch_s, started_ms;
-    struct source all[ARRAY_LEN(RESOURCES)];
+    json_t *held_namespaces;
+    size_t count;
+    struct source all[]; /* one for each resource, and then the guests */
 };
 
 /* The position of the kind that the id starts with, or the size of the table. */
@@ -139,43 +148,74 @@ char *sources_path(const struct sources *sources, const char *id)
                       scope, resource->plural, name);
 }
 
-static void ignore_kind(struct sources *sources, const char *kind)
+static bool is_ignored(const struct options *options, const char *kind)
 {
-    struct source *source = &sources->all[find_kind(kind)];
-    source->activity = IGNORED;
-    source->knowledge = ABSENT;
+    for (size_t i = 0; i < options->ignored_kinds.count; i++) {
+        if (strcmp(options->ignored_kinds.items[i], kind) == 0) {
+            return true;
+        }
+    }
+    return strcmp(kind, "Middleware") == 0 && !options->model.foreign_annotations;
+}
+
+static void add_sources(struct sources *sources, const struct options *options,
+                        const char *namespace_)
+{
+    bool is_guest = sources->count > 0;
+    for (size_t i = 0; i < ARRAY_LEN(RESOURCES); i++) {
+        char word[32];
+        snprintf(word, sizeof(word), " %s ", RESOURCES[i].kind);
+        bool is_wide = strstr(CLUSTER_WIDE, word) != NULL;
+        bool ignores = is_ignored(options, RESOURCES[i].kind);
+        if (!is_guest || (!is_wide && !ignores)) {
+            sources->all[sources->count++] =
+                (struct source){.resource = &RESOURCES[i],
+                                .namespace_ = is_wide ? NULL : namespace_,
+                                .is_guest = is_guest,
+                                .knowledge = ignores ? ABSENT : UNKNOWN,
+                                .activity = ignores ? IGNORED : LISTING,
+                                .logged_status = -1};
+        }
+    }
 }
 
 struct sources *sources_new(const struct options *options, const struct remote *api,
                             struct kube *model, struct addresses *addresses,
                             struct gateway_services *services)
 {
-    struct sources *sources = mem_new(sizeof(*sources));
+    const struct option_list *guests = &options->namespaces;
+    struct sources *sources = mem_new(
+        sizeof(*sources) + (1 + guests->count) * ARRAY_LEN(RESOURCES) * sizeof(struct source));
     *sources = (struct sources){.api = api,
                                 .model = model,
                                 .addresses = addresses,
                                 .services = services,
+                                .held_namespaces = json_object(),
                                 .watch_s = options->watch_s};
     discovery_init(&sources->discovery, api);
     for (size_t i = 0; i < ARRAY_LEN(RESOURCES); i++) {
-        sources->all[i] = (struct source){.resource = &RESOURCES[i], .logged_status = -1};
         const char *group = custom_group(&RESOURCES[i]);
         for (size_t v = 0; group != NULL && RESOURCES[i].versions[v] != NULL; v++) {
             discovery_want(&sources->discovery, group, RESOURCES[i].versions[v]);
         }
     }
-    for (size_t i = 0; i < options->ignored_kinds.count; i++) {
-        ignore_kind(sources, options->ignored_kinds.items[i]);
-    }
-    if (!options->model.foreign_annotations) {
-        ignore_kind(sources, "Middleware");
+    add_sources(sources, options, guests->count > 0 ? options->model.own_namespace : NULL);
+    for (size_t i = 0; i < guests->count; i++) {
+        bool is_new = strcmp(guests->items[i], options->model.own_namespace) != 0;
+        for (size_t j = 0; j < i; j++) {
+            is_new &= strcmp(guests->items[i], guests->items[j]) != 0;
+        }
+        if (is_new) {
+            add_sources(sources, options, guests->items[i]);
+        }
     }
     return sources;
 }
 
 void sources_free(struct sources *sources)
 {
-    for (size_t i = 0; i < ARRAY_LEN(RESOURCES); i++) {
+    json_decref(sources->held_namespaces);
+    for (size_t i = 0; i < sources->count; i++) {
         transfer_end(&sources->all[i].transfer);
         mem_free(sources->all[i].next_page);
         mem_free(sources->all[i].resource_version);
@@ -187,6 +227,16 @@ void sources_free(struct sources *sources)
 static bool is_kind(const struct source *source, const char *kind)
 {
     return strcmp(source->resource->kind, kind) == 0;
+}
+
+/* Takes kube_model_list_begin or kube_model_list_end. */
+static void mark_list(struct sources *sources, const struct source *source,
+                      void (*mark)(struct kube *kube, const char *kind))
+{
+    char *scope = mem_printf("%s%s%s", source->resource->kind, source->namespace_ ? "/" : "",
+                             source->namespace_ ? source->namespace_ : "");
+    mark(sources->model, scope);
+    mem_free(scope);
 }
 
 static void set_resource_version(struct source *source, const json_t *object)
@@ -240,7 +290,8 @@ static void report(struct source *source, const char *problem)
     source->errors++;
     if (source->logged_status != source->transfer.status) {
         source->logged_status = source->transfer.status;
-        log_warn("cannot read from Kubernetes", "kind=%s error=\"%s\"", source->resource->kind,
+        log_warn("cannot read from Kubernetes", "kind=%s%s%s error=\"%s\"", source->resource->kind,
+                 source->is_guest ? " namespace=" : "", source->is_guest ? source->namespace_ : "",
                  problem);
     }
 }
@@ -267,10 +318,12 @@ static void conclude(struct sources *sources, struct source *source, enum knowle
         return;
     }
     source->knowledge = conclusion;
-    kube_model_list_begin(sources->model, kind);
-    kube_model_list_end(sources->model, kind);
-    log_info(conclusion == ABSENT ? "kind is not installed" : "continuing without a kind",
-             "kind=%s", kind);
+    mark_list(sources, source, kube_model_list_begin);
+    mark_list(sources, source, kube_model_list_end);
+    if (!source->is_guest) {
+        log_info(conclusion == ABSENT ? "kind is not installed" : "continuing without a kind",
+                 "kind=%s", kind);
+    }
 }
 
 /* Leaves the search for the kind to discovery, or polls slowly while that fails. */
@@ -279,6 +332,13 @@ static void await_crd(struct source *source, uint64_t now)
     list_later(source, now);
     source->activity = AWAITING_CRD;
     source->due_ms = now + BLIND_POLL_MS;
+}
+
+/* The permission for a namespace is gone with it. */
+static bool lacks_namespace(struct sources *sources, const struct source *source)
+{
+    return source->is_guest && sources->all[find_kind("Namespace")].knowledge == LISTED &&
+           !kube_model_has_namespace(sources->model, source->namespace_);
 }
 
 /*
@@ -302,10 +362,17 @@ static void on_first_page_failure(struct sources *sources, struct source *source
     if (!is_absent) {
         report(source, transfer_problem(&source->transfer));
     }
+    bool is_gone = status == 403 && lacks_namespace(sources, source);
+    if (is_gone) {
+        conclusion = ABSENT;
+    } else if (status == 403 && source->is_guest && conclusion == ABSENT &&
+               presence != PRESENCE_ABSENT) {
+        conclusion = UNREADABLE; /* the namespace has appeared before its permission */
+    }
     if (conclusion == UNKNOWN && (has_failed_for_long(sources, source, now) || status == 403)) {
         conclusion = UNREADABLE;
     }
-    if (is_absent || (presence == PRESENCE_ABSENT && source->knowledge != LISTED)) {
+    if (is_absent || is_gone || (presence == PRESENCE_ABSENT && source->knowledge != LISTED)) {
         source->is_withheld = false;
     } else if (conclusion == UNREADABLE || (status >= 400 && wait_ms == 0)) {
         source->is_withheld = true;
@@ -356,21 +423,23 @@ static void request(struct sources *sources, struct source *source, uint64_t now
     const char *version = resource->versions[source->version];
     source->started_ms = now;
     const char *filter = is_kind(source, "Secret") ? SECRET_FILTER : "";
+    char path[256];
+    snprintf(path, sizeof(path), "%s/%s%s%s/%s", resource->group, version,
+             source->namespace_ ? "/namespaces/" : "", source->namespace_ ? source->namespace_ : "",
+             resource->plural);
     if (source->activity == CHECKING_SERVER) {
         transfer_start(&source->transfer, sources->api, "GET", NULL, PAGE_TIMEOUT_MS, "/readyz");
     } else if (source->activity == LISTING) {
         transfer_start(&source->transfer, sources->api, "GET", NULL, PAGE_TIMEOUT_MS,
-                       "%s/%s/%s?limit=%d%s%s", resource->group, version, resource->plural,
-                       resource->page_size, filter,
+                       "%s?limit=%d%s%s", path, resource->page_size, filter,
                        source->next_page != NULL ? source->next_page : "");
     } else if (source->activity == WATCHING) {
         source->due_ms = now + WATCH_MIN_MS;
         transfer_start(&source->transfer, sources->api, "GET", NULL,
                        sources->watch_s * 1100 + WATCH_GRACE_MS,
-                       "%s/%s/%s?watch=true&allowWatchBookmarks=true&timeoutSeconds=%" PRIu64
+                       "%s?watch=true&allowWatchBookmarks=true&timeoutSeconds=%" PRIu64
                        "&resourceVersion=%s%s",
-                       resource->group, version, resource->plural, sources->watch_s,
-                       source->resource_version, filter);
+                       path, sources->watch_s, source->resource_version, filter);
     }
 }
 
@@ -378,9 +447,13 @@ static void on_page(struct sources *sources, struct source *source, const json_t
 {
     const char *kind = source->resource->kind;
     struct addresses *addresses = is_kind(source, "Service") ? sources->addresses : NULL;
+    if (source->namespace_ != NULL &&
+        !addresses_use_namespace(sources->addresses, source->namespace_)) {
+        addresses = NULL;
+    }
     if (source->next_page == NULL) {
-        kube_model_list_begin(sources->model, kind);
-        services_list_begin(sources->services, kind);
+        mark_list(sources, source, kube_model_list_begin);
+        services_list_begin(sources->services, kind, source->namespace_);
         if (addresses != NULL) {
             value_replace(&addresses->listed, NULL);
         }
@@ -404,8 +477,8 @@ static void on_page(struct sources *sources, struct source *source, const json_t
     if (source->next_page != NULL) {
         return;
     }
-    kube_model_list_end(sources->model, kind);
-    services_list_end(sources->services, kind);
+    mark_list(sources, source, kube_model_list_end);
+    services_list_end(sources->services, kind, source->namespace_);
     if (addresses != NULL) {
         value_replace(&addresses->services, json_incref(addresses->listed));
         addresses->changed = true;
@@ -464,7 +537,8 @@ static void on_response(struct sources *sources, struct source *source, uint64_t
         json_t *page = transfer->status == 200 ? transfer_json(transfer) : NULL;
         if (value_at(page, "items") != NULL && !text_at_is(page, "metadata.resourceVersion", "")) {
             on_page(sources, source, page);
-        } else if (source->resource->role != REQUIRED && source->next_page == NULL) {
+        } else if ((source->resource->role != REQUIRED || source->is_guest) &&
+                   source->next_page == NULL) {
             on_first_page_failure(sources, source, now);
         } else {
             on_failure(source, now);
@@ -525,25 +599,52 @@ static void step_source(struct sources *sources, struct source *source, uint64_t
 
 void sources_step_kind(struct sources *sources, const char *kind, uint64_t now)
 {
-    step_source(sources, &sources->all[find_kind(kind)], now);
+    for (size_t i = 0; i < sources->count; i++) {
+        if (is_kind(&sources->all[i], kind)) {
+            step_source(sources, &sources->all[i], now);
+        }
+    }
 }
 
 void sources_step(struct sources *sources, uint64_t now)
 {
     bool needs_discovery = false;
-    for (size_t i = 0; i < ARRAY_LEN(RESOURCES); i++) {
+    for (size_t i = 0; i < sources->count; i++) {
         needs_discovery |= seeks_crd(&sources->all[i]);
     }
     sources->started_ms = sources->started_ms != 0 ? sources->started_ms : now;
     discovery_step(&sources->discovery, needs_discovery, now);
-    for (size_t i = 0; i < ARRAY_LEN(RESOURCES); i++) {
+    for (size_t i = 0; i < sources->count; i++) {
         step_source(sources, &sources->all[i], now);
     }
 }
 
-struct inputs sources_inputs(const struct sources *sources)
+/* A kind that the controller cannot read anywhere is no fault of a guest. */
+static void add_guest(struct sources *sources, const struct source *guest, struct inputs *inputs)
 {
-    struct inputs inputs = {.complete = true};
+    size_t index = (size_t)(guest->resource - RESOURCES);
+    inputs->complete &= guest->knowledge != UNKNOWN;
+    if (sources->all[index].knowledge != LISTED) {
+        return;
+    }
+    /* A guest may notice a new CRD later than the controller's own namespace. */
+    bool is_late = guest->knowledge == ABSENT && guest->activity == AWAITING_CRD;
+    if (guest->knowledge == UNREADABLE) {
+        inputs->unreadable |= 1U << index;
+        json_object_set(sources->held_namespaces, guest->namespace_, json_true());
+    } else if (is_kind(guest, "Policy") && (guest->is_withheld || is_late) &&
+               json_object_get(sources->held_namespaces, guest->namespace_) == NULL) {
+        json_object_set(sources->held_namespaces, guest->namespace_, json_false());
+    }
+}
+
+struct inputs sources_inputs(struct sources *sources)
+{
+    struct inputs inputs = {.complete = true, .held_namespaces = sources->held_namespaces};
+    json_object_clear(sources->held_namespaces);
+    for (size_t i = ARRAY_LEN(RESOURCES); i < sources->count; i++) {
+        add_guest(sources, &sources->all[i], &inputs);
+    }
     for (size_t i = 0; i < ARRAY_LEN(RESOURCES); i++) {
         enum knowledge knowledge = sources->all[i].knowledge;
         inputs.lacks_policies |= sources->all[i].is_withheld && is_kind(&sources->all[i], "Policy");
@@ -568,8 +669,14 @@ void sources_metrics(const struct sources *sources, struct buf *out)
     for (size_t f = 0; f < ARRAY_LEN(families); f++) {
         text_family(out, families[f][0], families[f][1], families[f][2]);
         for (size_t i = 0; i < ARRAY_LEN(RESOURCES); i++) {
-            const struct source *source = &sources->all[i];
-            uint64_t values[] = {source->activity == WATCHING, source->lists, source->errors};
+            uint64_t values[] = {true, 0, 0};
+            for (const struct source *at = sources->all; at < sources->all + sources->count; at++) {
+                if (at->resource == &RESOURCES[i]) {
+                    values[0] &= at->activity == WATCHING;
+                    values[1] += at->lists;
+                    values[2] += at->errors;
+                }
+            }
             text_sample(out, families[f][0], TEXT_LABELS("kind", RESOURCES[i].kind), values[f]);
         }
     }

@@ -13,6 +13,7 @@
 /*
  * Chooses the addresses for status: those of the flags, else of the published Services, else the
  * virtual addresses, else those of the nodes. A load balancer that is pending gives no address.
+ * The model gets all of them, and chooses those of each Shard.
  */
 
 struct addresses {
@@ -21,15 +22,18 @@ struct addresses {
     json_t *services;           /* published Services by name */
     json_t *listed;             /* the same, during a list */
     json_t *virtual_, *members; /* arrays from the admin API */
-    json_t *published;
+    json_t *unheld;             /* name of a VirtualAddress -> {"since", "problem"} */
     bool changed;
 };
+
+/* Whether the published Services are in this namespace. */
+bool addresses_use_namespace(const struct addresses *addresses, const char *namespace_);
 
 /* Records a Service in a map, if it is one to publish. */
 void addresses_see_service(struct addresses *addresses, json_t **map, json_t *service, bool exists);
 
 /* Tells the model if the result has changed. */
-void addresses_publish(struct addresses *addresses, struct kube *model);
+void addresses_publish(struct addresses *addresses, struct kube *model, uint64_t now);
 void addresses_deinit(struct addresses *addresses);
 
 /* ---- discovery.c ---- */
@@ -81,6 +85,10 @@ void discovery_read_version(struct discovery *discovery, const json_t *document)
  * Lists and watches each Kubernetes kind, and feeds the model. An object leaves the model only by a
  * DELETED event, a complete list, or a 404 for its kind from an API server that is ready and whose
  * discovery does not contradict it.
+ *
+ * With --namespace, a kind has a source for the controller's namespace, and a guest source for each
+ * other one. A tenant can withdraw the permission for its namespace, so that holds only its
+ * objects.
  */
 
 /* Sets of kinds, one bit each. */
@@ -88,8 +96,10 @@ struct inputs {
     uint32_t listed;
     uint32_t unreadable;          /* may have objects that this process has never seen */
     uint32_t unreadable_policies; /* those among them that change the meaning of routes */
-    bool lacks_policies;          /* Policies may exist that cannot be listed now */
-    bool complete;                /* every kind is listed, absent, or optional and unreadable */
+    /* Borrowed. A guest is true if it has objects that were never seen, else it lacks Policies. */
+    const json_t *held_namespaces;
+    bool lacks_policies; /* Policies may exist that cannot be listed now */
+    bool complete;       /* every kind is listed, absent, or optional and unreadable */
 };
 
 struct sources;
@@ -101,7 +111,7 @@ struct sources *sources_new(const struct options *options, const struct remote *
 void sources_free(struct sources *sources);
 void sources_step(struct sources *sources, uint64_t now);
 void sources_step_kind(struct sources *sources, const char *kind, uint64_t now);
-struct inputs sources_inputs(const struct sources *sources);
+struct inputs sources_inputs(struct sources *sources);
 void sources_metrics(const struct sources *sources, struct buf *out);
 
 /* The API path of the object "Kind/namespace/name" (mem_free). */

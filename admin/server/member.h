@@ -5,6 +5,7 @@
 #define SKEIN_ADMIN_SERVER_MEMBER_H
 
 #include "node/base/addr.h"
+#include "proto/objects.pb-c.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -32,7 +33,10 @@ struct admin_member {
     char address[ADDR_TEXT_MAX];
     char version[32];
     char zone[ADMIN_NAME_MAX]; /* "": none */
-    const char *state;         /* "alive", "suspect", "dead", "left" */
+    /* NULL if they are unknown. They are borrowed until the control loop continues. */
+    Skein__Pair *const *labels;
+    size_t label_count;
+    const char *state; /* "alive", "suspect", "dead", "left" */
     bool is_self;
     bool ready;
     bool drained;            /* its Node object says so; the node itself may be down */

@@ -515,6 +515,8 @@ schemas:
       ready: {type: boolean, description: Whether the member is ready for traffic.}
       drained: {type: boolean, description: Whether the member is drained.}
       zone: {type: string, description: The member's label zone.}
+      labels: {type: object, additionalProperties: {type: string},
+        description: "The member's effective labels, once it has reported them."}
       address: {type: string, description: The gossip address.}
       version: {type: string, description: The version of Skein on the node.}
       revision: {type: integer, description: The member's configuration revision.}

@@ -92,6 +92,10 @@ static void fill_member(const struct node *node, const struct gossip_member *fro
     if (owner != NULL && owner->zone != NULL) {
         (void)snprintf(ret_member->zone, sizeof(ret_member->zone), "%s", owner->zone);
     }
+    if (owner != NULL && owner->has_labels) {
+        ret_member->labels = owner->labels;
+        ret_member->label_count = owner->label_count;
+    }
     status_member_id(from->id, ret_member->id);
     (void)snprintf(ret_member->name, sizeof(ret_member->name), "%s", from->name);
     (void)snprintf(ret_member->version, sizeof(ret_member->version), "%s", from->version);

@@ -209,7 +209,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             tier_survey(&tier, true, now);
             tier_publish_holdings(&tier, true);
         }
-        addresses_publish(&addresses, model);
+        addresses_publish(&addresses, model, now);
         transfers_run(remote.multi, NULL, 0, 0);
         idle = serve(&server) ? 0 : idle + 1;
     }

@@ -13,16 +13,13 @@ static void slice_task(struct kube *kube, const char *id)
     (void)kube_publish(kube, "slices %s/%s", slice.namespace_, text_of(service));
 }
 
-static void shard_task(struct kube *kube, UNUSED const char *id)
-{
-    (void)graph_publish(kube->graph, "shards");
-}
-
-/* A task reads only objects and the facts of tasks above it. */
+/* A task reads only objects and the facts of tasks above it, or facts that it cannot affect. */
 static const struct graph_rule rules[] = {
     {"EndpointSlice/", slice_task},
-    {KUBE_STORED_SHARD "/", shard_task},
+    {"fronts", kube_fronts_task},
+    {KUBE_STORED_SHARD "/", kube_stored_shard_task},
     {"Shard/", kube_shard_task},
+    {"VirtualAddress/", kube_virtual_address_task},
     {"AddressList/", kube_address_list_task},
     {"NamespaceLimits/", kube_limits_task},
     {"Settings/", kube_settings_object_task},
@@ -60,6 +57,8 @@ static const struct graph_rule rules[] = {
     {"refusal ", kube_refusal_task},
     {"status ListenerSet/", kube_status_task}, /* the status of a Gateway counts them */
     {"status ", kube_status_task},
+    {"entries ", openshift_namespace_task},
+    {"router name ", openshift_name_task},
 };
 
 static void report_group(struct kube *kube, const char *key)
@@ -87,6 +86,7 @@ struct kube *kube_model_new(const struct kube_options *options)
                           .shapes = json_object(),
                           .documents = json_array()};
     kube->options.router_name = text_or(options->router_name, "default");
+    kube->options.managed_by = text_or(options->managed_by, kube->options.router_name);
     graph_put(kube->graph, NGINX_CONFIG_KEY, json_true()); /* it also runs without a ConfigMap */
     graph_put(kube->graph, NGINX_STREAMS_KEY, json_true());
     kube_watch_default_certificate(kube);
@@ -213,6 +213,10 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
 
 void kube_model_put(struct kube *kube, const char *kind, json_t *object)
 {
+    if (kube_is_cluster_kind(kind) && !kube_is_for_router(kube, kind, object)) {
+        kube_model_delete(kube, kind, object);
+        return;
+    }
     if (text_is(kind, "AddressList")) {
         kube_model_retry_policies(kube);
     }

@@ -29,6 +29,12 @@
 /* Marks a Route on a host that another namespace owns. */
 #define KUBE_GUEST_ANNOTATION "skein.dev/guest"
 
+/* Labels of Kubernetes objects that are for one controller, or for the routers of one name. */
+#define CONTROLLER_LABEL "skein.dev/controller"
+#define ROUTER_LABEL     "skein.dev/router"
+/* On a Service or VirtualAddress: "true" if it is the router's, "group" if it is for some nodes. */
+#define PUBLISH_LABEL "skein.dev/publish"
+
 /* The standing of a namespace on a host. */
 enum kube_tenure { KUBE_NEWCOMER, KUBE_GUEST, KUBE_OWNER };
 
@@ -56,6 +62,17 @@ struct kube_options {
     bool exclusive_ingress_hosts; /* Ingresses of several namespaces may not */
     bool foreign_annotations;     /* translate the annotations of other Ingress controllers */
     bool ignores_routes;          /* OpenShift Routes are not read */
+
+    /* What distinguishes this router from others in the cluster. */
+    const char *controller_id;      /* the value of CONTROLLER_LABEL */
+    const char *managed_by;         /* the label of its objects in Skein; default: router_name */
+    const char *canonical_hostname; /* in the status of Routes */
+    const char *route_selector, *route_namespace_selector; /* for OpenShift Routes */
+    const char *own_namespace;
+    const char *const *namespaces; /* the others that it reads; without any, it reads all */
+    size_t namespace_count;
+    bool is_named;       /* it has only classes that name it, and its Shards have own entries */
+    bool requires_shard; /* it serves no route while there is no Shard */
 
     /* NAMESPACE/NAME of the nodes' Service. With it, each Gateway gets a Service of its own. */
     const char *nodes_service;
@@ -92,7 +109,10 @@ struct kube_sink {
      * invalid or unknown, so that its stored fields must stay.
      */
     void (*settings)(void *arg, json_t *wanted);
-    /* Optional: the Services of all Gateways, by the Gateway's UID. An empty one stays as it is. */
+    /*
+     * Optional: the Services of all Gateways, by the Gateway's UID. An empty one stays as it is.
+     * The member "nodes" names the Service that has the endpoints.
+     */
     void (*services)(void *arg, json_t *wanted);
 };
 
@@ -103,12 +123,32 @@ void kube_free(struct kube *kube);
 void kube_model_put(struct kube *kube, const char *kind, json_t *object);
 void kube_model_delete(struct kube *kube, const char *kind, const json_t *object);
 
-/* list_end deletes the objects of the kind that were not put since the last list_begin. */
+/*
+ * list_end deletes the objects of the kind that were not put since the last list_begin. With
+ * KIND/NAMESPACE as the kind, both concern only that namespace.
+ */
 void kube_model_list_begin(struct kube *kube, const char *kind);
 void kube_model_list_end(struct kube *kube, const char *kind);
 
 /* The nodes' public IP addresses or host names for status: a borrowed, sorted array of strings. */
 void kube_model_set_addresses(struct kube *kube, json_t *addresses);
+
+/* What leads to the nodes, in the order in which a status prefers it. */
+enum kube_front_rank { FRONT_FLAG, FRONT_SERVICE, FRONT_VIRTUAL_ADDRESS, FRONT_NODE };
+
+/*
+ * Takes {"members": [{"ip", "labels", "ready"}], "fronts": [...]}, borrowed. The fronts are sorted
+ * by their "rank". Each has "addresses", and may have:
+ *
+ *   nodes     a selector for its nodes             shard     it has only nodes of that Shard
+ *   service   its NAMESPACE/NAME                   main      its addresses are the router's
+ *   group     it is for the Shards of its nodes    internal  it never gets an address
+ *   reserved  it is for a class or a Gateway
+ */
+void kube_model_set_fronts(struct kube *kube, const json_t *fronts);
+
+/* Why no node holds a VirtualAddress, by its name. Borrowed. */
+void kube_model_set_unheld(struct kube *kube, const json_t *problems);
 
 /* The cluster addresses of all nodes, alive or not. No Gateway can hold one. */
 void kube_model_set_node_addresses(struct kube *kube, json_t *addresses);
@@ -157,17 +197,40 @@ void kube_model_update(struct kube *kube, const struct kube_sink *sink);
  */
 json_t *kube_model_status(struct kube *kube, const char *id, const char *now);
 
+/* A new {"involved", "generation", "status"} of an object, as it was last seen. */
+json_t *kube_model_observed(struct kube *kube, const char *id);
+
 /* After kube_model_update: how many objects are invalid, refused or have lost a claim. */
 size_t kube_model_rejected(struct kube *kube);
 
 /* Objects get no optional field that a node of this version would refuse. NULL: unknown. */
 void kube_set_oldest_version(struct kube *kube, const char *version);
 
+/* ---- kube_router.c ---- */
+
+/* False if the object has the CONTROLLER_LABEL of another controller. */
+bool kube_is_for_controller(const struct kube_options *options, const json_t *object);
+bool kube_reads_namespace(const struct kube_options *options, const char *namespace_);
+bool kube_model_has_namespace(struct kube *kube, const char *name);
+/* Maps namespaces to true if some of their objects have never been read. Borrowed. */
+void kube_model_set_unreadable(struct kube *kube, const json_t *namespaces);
+
+/* ---- openshift_status.c ---- */
+
+/* True if no controller of this router has ever written an entry without a signature. */
+void kube_model_set_always_signed(struct kube *kube, bool is_true);
+
 /* ---- gateway/gateway_service.c ---- */
 
 bool kube_is_service_annotation(const char *pair); /* validates one of service_annotations */
 
-/* The UID of the Gateway for which this controller made the Service, or "". */
+/* Whether this controller made a Service or an EndpointSlice. */
+bool kube_is_written_by(const struct kube_options *options, const json_t *object);
+
+/* A restore removes owner references. The Gateway that needs such a Service's name adopts it. */
+#define KUBE_NO_GATEWAY "-"
+
+/* The UID of the Gateway for which this controller made the Service, KUBE_NO_GATEWAY, or "". */
 const char *kube_service_gateway(const struct kube_options *options, const json_t *service);
 
 /*

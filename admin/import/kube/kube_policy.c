@@ -3,6 +3,7 @@
  */
 #include "admin/import/kube/kube_policy.h"
 
+#include "admin/import/kube/kube_router.h"
 #include "node/base/mem.h"
 
 const char *policy_target_id(const struct source *policy, const json_t *ref)
@@ -277,6 +278,10 @@ void kube_policy_ancestors(const struct source *policy, json_t *facts)
     {
         const char *id = policy_target_id(policy, ref), *section = policy_section_of(ref);
         const char *key = kube_printf(kube, "%s %s", id, section);
+        const json_t *use = json_object_get(value_at(facts, "targets"), key);
+        if (use == NULL && kube_is_elsewhere(kube, id)) {
+            continue;
+        }
         json_t *entry = kube_child(kube_child(facts, "parents"), key);
         kube_set(entry, "ref",
                  json_pack("{sO* ss ss ss ss*}", "group", value_at(ref, "group"), "kind",
@@ -287,7 +292,6 @@ void kube_policy_ancestors(const struct source *policy, json_t *facts)
                                text_at_is(ref, "kind", "Gateway") ? STAGE_GATEWAY : STAGE_TARGET,
                                rivals);
         const char *conflict = text_at(kube_find_entry(rivals, "id", policy->id), "conflict");
-        const json_t *use = json_object_get(value_at(facts, "targets"), key);
         const json_t *fault = value_at(use, "faults.Accepted");
         kube_copy_fault(entry, "Accepted", NULL, value_at(facts, "faults.Accepted"));
         if (*conflict != '\0') {

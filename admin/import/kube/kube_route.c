@@ -156,6 +156,7 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
         kube_document(kube, "Route", namespace_, name, kube_keep(kube, json_deep_copy(spec)));
     kube_set(route, "metadata.labels", json_incref(labels));
     ingress_apply_class(source, value_at(route, "spec"));
+    kube_add_shard_certificate(source, value_at(route, "spec"));
     separate_cookie(source, at, host, value_at(route, "spec"));
     if (!is_relayed(spec)) {
         ingress_apply_proxies(source, value_at(route, "spec"));
@@ -225,13 +226,13 @@ static void emit_placeholder(const struct source *source, json_t *host, const js
     if (value_at(spec, "tls") == NULL || is_relayed(spec)) {
         (void)json_object_del(deny, "tls");
     }
-    (void)emit(&quiet, NULL, host, deny, value_at(source->object, "metadata.labels"));
+    (void)emit(&quiet, NULL, host, deny, kube_route_labels(source));
 }
 
 /* Without a route in its place, the requests would reach a shorter path or a wider host. */
 static void emit_denial(struct source *source, const json_t *at, json_t *host, const json_t *spec)
 {
-    json_t *labels = value_at(source->object, "metadata.labels");
+    json_t *labels = kube_route_labels(source);
     json_t *deny = denial(source, host, spec);
     kube_copy(deny, spec, "path pathType pathForm match priority");
     const char *name = text_or(text_at(spec, "host"), "its host");
@@ -327,7 +328,7 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
         kube_report(&scope, KUBE_BLOCK, at, "its address lists cannot see the client: %s", unknown);
     }
     bool denied = scope.blocked || is_host_blocked ||
-                  !emit(&scope, at, host, effective, value_at(source->object, "metadata.labels"));
+                  !emit(&scope, at, host, effective, kube_route_labels(source));
     if (!denied) {
         kube_set(kube_status_fact(source), "served", json_true());
         kube_set(tenant, "stays", value_at(spec, "respond") == NULL ? json_true() : NULL);

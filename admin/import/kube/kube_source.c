@@ -1,10 +1,9 @@
 /*
- * Source objects: their age, the Shards that select them, and the documents that they emit.
+ * Source objects: their age, and the documents that they emit.
  */
 #include "admin/import/kube/kube_internal.h"
 
 #include "node/base/mem.h"
-#include "proto/selector.h"
 
 #include <stdlib.h>
 
@@ -95,45 +94,6 @@ json_t *kube_namespace_labels(const struct source *source)
         labels,
         value_at(kube_find(source->kube, "Namespace", "", source->namespace_), "metadata.labels"));
     return kube_keep(source->kube, labels);
-}
-
-static bool selects(const char *text, json_t *labels)
-{
-    struct err_info err = {0};
-    struct selector *selector = NULL;
-    if (selector_parse(text, &selector, &err) != RC_OK) {
-        return false;
-    }
-    Skein__Pair *items = mem_array(json_object_size(labels) + 1, sizeof(Skein__Pair));
-    Skein__Pair **pairs = mem_array(json_object_size(labels) + 1, sizeof(Skein__Pair *));
-    size_t count = 0;
-    KUBE_EACH_MEMBER(key, value, labels)
-    {
-        items[count] = (Skein__Pair){.key = unconst(key), .value = unconst(text_of(value))};
-        pairs[count] = &items[count];
-        count++;
-    }
-    bool matches = selector_matches(selector, pairs, count);
-    mem_free(items);
-    mem_free(pairs);
-    selector_free(selector);
-    return matches;
-}
-
-const char *kube_shard_domain(const struct source *source)
-{
-    size_t count = 0;
-    struct source *shards = kube_sources(source->kube, "shards", &count);
-    const char *domain = count == 0 ? "" : NULL;
-    for (size_t i = 0; i < count; i++) {
-        const json_t *spec = value_at(shards[i].object, "spec");
-        if (selects(text_at(spec, "routeSelector"), value_at(source->object, "metadata.labels")) &&
-            selects(text_at(spec, "namespaceSelector"), kube_namespace_labels(source))) {
-            domain = text_or(domain, text_at(spec, "domain"));
-        }
-    }
-    mem_free(shards);
-    return domain;
 }
 
 json_t *kube_document(struct kube *kube, const char *kind, const char *namespace_, const char *name,

@@ -132,33 +132,8 @@ void kube_set_conditions(const struct report *report, json_t *entry, const json_
     }
 }
 
-/* Replaces our entries of a list that controllers share, without moving those of the others. */
-static json_t *merge_entries(const json_t *old, const char *field, const char *us, json_t *ours,
-                             size_t limit)
+static void add_admission_faults(const struct report *report)
 {
-    json_t *merged = json_array();
-    size_t used = 0;
-    KUBE_EACH(entry, old)
-    {
-        (void)json_array_append(merged, text_at_is(entry, field, us) ? json_array_get(ours, used++)
-                                                                     : entry);
-    }
-    while (used < json_array_size(ours) && json_array_size(merged) < limit) {
-        (void)json_array_append(merged, json_array_get(ours, used++));
-    }
-    json_decref(ours);
-    return merged;
-}
-
-static void openshift_status(const struct report *report, json_t *status)
-{
-    struct kube *kube = report->source.kube;
-    const char *router = kube->options.router_name;
-    const json_t *old = value_at(report->old, "ingress");
-    if (value_at(report->facts, "host") == NULL) {
-        kube_set(status, "ingress", merge_entries(old, "routerName", router, NULL, 0));
-        return;
-    }
     const char *claimed = find_problem(report, "HostAlreadyClaimed");
     if (claimed != NULL) {
         kube_fault(report->facts, "Admitted", "HostAlreadyClaimed", claimed);
@@ -170,16 +145,6 @@ static void openshift_status(const struct report *report, json_t *status)
     }
     add_policy_faults(report->facts, report->facts);
     kube_copy_fault(report->facts, "Admitted", NULL, value_at(report->facts, "refusal"));
-    json_t *entry =
-        json_pack("{ss ss}", "routerName", router, "wildcardPolicy",
-                  text_or(text_at(report->source.object, "spec.wildcardPolicy"), "None"));
-    kube_set_text(entry, "host", text_at(report->facts, "host"));
-    const char *address = text_of(json_array_get(graph_value(kube->graph, "addresses"), 0));
-    kube_set_text(entry, "routerCanonicalHostname", gateway_is_ip(address) ? "" : address);
-    kube_set_conditions(report, entry, kube_find_entry(old, "routerName", router), report->facts,
-                        "Admitted Degraded Overridden");
-    kube_set(status, "ingress",
-             merge_entries(old, "routerName", router, json_pack("[o]", entry), SIZE_MAX));
 }
 
 static bool has_lost_all_routes(const struct report *report)
@@ -241,10 +206,7 @@ static void add_route_faults(const struct report *report, json_t *parent)
     kube_copy_fault(parent, "Accepted", NULL, value_at(report->facts, "faults.Accepted"));
     const json_t *refusal = value_at(report->facts, "refusal");
     kube_copy_fault(parent, "Accepted", NULL, gateway_concerns_port(refusal) ? NULL : refusal);
-    const char *id =
-        kube_printf(report->source.kube, "%s/%s/%s", text_at(parent, "ref.kind"),
-                    text_or(text_at(parent, "ref.namespace"), report->source.namespace_),
-                    text_at(parent, "ref.name"));
+    const char *id = kube_parent_id(&report->source, value_at(parent, "ref"));
     add_policy_faults(json_object_get(value_at(report->facts, "byParent"), id), parent);
     add_policy_faults(value_at(report->facts, "byParent.all"), parent);
     const json_t *lost = json_object_get(value_at(report->facts, "lostOn"), id);
@@ -261,25 +223,57 @@ static void add_route_faults(const struct report *report, json_t *parent)
     }
 }
 
+/* The controller name of our entry for a parent. That of a Gateway comes from its class. */
+static const char *controller_name(const struct report *report, const json_t *ref)
+{
+    struct kube *kube = report->source.kube;
+    const char *router = kube->options.router_name;
+    if (text_is(report->source.kind, "Policy")) {
+        return text_is(router, "default") ? GATEWAY_CONTROLLER
+                                          : kube_printf(kube, GATEWAY_CONTROLLER "/%s", router);
+    }
+    const json_t *parent = gateway_parent(kube, kube_parent_id(&report->source, ref));
+    return text_or(text_at(gateway_parent(kube, text_at(parent, "gateway")), "controller"),
+                   GATEWAY_CONTROLLER);
+}
+
+/* Whether we wrote an entry for which we no longer have a parent. */
+static bool is_obsolete(const struct report *report, const json_t *entry, const json_t *ref)
+{
+    struct kube *kube = report->source.kube;
+    const char *suffix = after(text_at(entry, "controllerName"), GATEWAY_CONTROLLER);
+    if (suffix == NULL) {
+        return false;
+    }
+    if (*suffix == '/' && text_is(suffix + 1, kube->options.router_name)) {
+        return true;
+    }
+    bool has_name = *suffix == '\0' && text_is(kube->options.router_name, "default");
+    if (!text_is(report->source.kind, "Policy")) {
+        const char *key = kube_printf(kube, "classes of %s", text_at(entry, "controllerName"));
+        has_name =
+            (*suffix == '\0' && !kube->options.is_named) || graph_count(kube->graph, key) > 0;
+    }
+    return has_name && !kube_is_elsewhere(kube, kube_parent_id(&report->source, ref));
+}
+
+/* Replaces our entries of a list that controllers share, without moving those of the others. */
 static void parents_status(const struct report *report, json_t *status, const char *list,
                            const char *field, size_t limit)
 {
     struct kube *kube = report->source.kube;
-    const char *us = GATEWAY_CONTROLLER; /* routers that share a cluster serve different targets */
-    if (text_is(report->source.kind, "Policy") && !text_is(kube->options.router_name, "default")) {
-        us = kube_printf(kube, "%s/%s", us, kube->options.router_name);
-    }
     const json_t *old = value_at(report->old, list);
-    json_t *ours = json_array();
+    json_t *ours = kube_keep(kube, json_array()), *replaced = kube_keep(kube, json_object());
     KUBE_EACH_MEMBER(key, parent, value_at(report->facts, "parents"))
     {
+        const char *us = controller_name(report, value_at(parent, "ref"));
         const json_t *previous = NULL;
         KUBE_EACH(item, old)
         {
             if (text_at_is(item, "controllerName", us) &&
                 json_equal(value_at(item, field), value_at(parent, "ref"))) {
                 previous = item;
-                break;
+                put(replaced, kube_printf(kube, "%zu", item_at), json_true());
             }
         }
         json_t *entry = json_pack("{sO ss}", field, value_at(parent, "ref"), "controllerName", us);
@@ -288,20 +282,38 @@ static void parents_status(const struct report *report, json_t *status, const ch
                             "Accepted ResolvedRefs PartiallyInvalid Degraded Overridden");
         (void)json_array_append_new(ours, entry);
     }
-    kube_set(status, list, merge_entries(old, "controllerName", us, ours, limit));
+    json_t *merged = json_array();
+    size_t used = 0;
+    KUBE_EACH(item, old)
+    {
+        bool is_ours = json_object_get(replaced, kube_printf(kube, "%zu", item_at)) != NULL ||
+                       is_obsolete(report, item, value_at(item, field));
+        (void)json_array_append(merged, is_ours ? json_array_get(ours, used++) : item);
+    }
+    while (used < json_array_size(ours) && json_array_size(merged) < limit) {
+        (void)json_array_append(merged, json_array_get(ours, used++));
+    }
+    kube_set(status, list, merged);
+}
+
+static bool is_paused(const struct source *source)
+{
+    /* Other tools act on the status of the other kinds, for example by moving DNS records. */
+    bool is_own_kind = kube_is_cluster_kind(source->kind) || text_is(source->kind, "Policy");
+    return kube_is_unreadable(source->kube, source->namespace_) ||
+           (!is_own_kind && graph_value(source->kube->graph, PAUSE_KEY) != NULL);
 }
 
 /* The members of the status that must change, or NULL. */
 static json_t *status_patch(const struct report *report)
 {
     const char *kind = report->source.kind;
-    /* Other tools act on the status of these kinds, for example by moving DNS records. */
-    if (!kube_is_cluster_kind(kind) && !text_is(kind, "Policy") &&
-        graph_value(report->source.kube->graph, PAUSE_KEY) != NULL) {
+    if (is_paused(&report->source)) {
         return NULL;
     }
     json_t *status = kube_keep(report->source.kube, json_object());
     if (text_is(kind, "Route")) {
+        add_admission_faults(report);
         openshift_status(report, status);
     } else if (text_is(kind, "Ingress")) {
         ingress_status(report, status);
@@ -340,6 +352,12 @@ static struct report new_report(struct kube *kube, const char *key, const char *
     if (text_is(report.source.kind, "Policy")) {
         kube_policy_ancestors(&report.source, report.facts);
     }
+    if (report.source.object != NULL && !is_paused(&report.source)) {
+        kube_report_placement(&report);
+        if (text_is(report.source.kind, "Route")) {
+            openshift_choose_entries(&report);
+        }
+    }
     return report;
 }
 
@@ -356,13 +374,28 @@ json_t *kube_model_status(struct kube *kube, const char *id, const char *now)
     return body;
 }
 
+static json_t *new_reference(const struct source *source)
+{
+    return json_pack("{ss ss ss ss ss}", "apiVersion", text_at(source->object, "apiVersion"),
+                     "kind", source->kind, "namespace", source->namespace_, "name", source->name,
+                     "uid", text_at(source->object, "metadata.uid"));
+}
+
+json_t *kube_model_observed(struct kube *kube, const char *id)
+{
+    struct source source = kube_source(kube, id);
+    const json_t *observed = graph_value(kube->graph, kube_printf(kube, "status %s", id));
+    json_t *result = json_pack("{so ss sO*}", "involved", new_reference(&source), "generation",
+                               text_at(source.object, "metadata.generation"), "status",
+                               value_at(observed, "status"));
+    graph_release(kube->graph);
+    return result;
+}
+
 static void send_events(const struct source *source, json_t *problems)
 {
     const struct kube_sink *sink = source->kube->sink;
-    json_t *involved =
-        json_pack("{ss ss ss ss ss}", "apiVersion", text_at(source->object, "apiVersion"), "kind",
-                  source->kind, "namespace", source->namespace_, "name", source->name, "uid",
-                  text_at(source->object, "metadata.uid"));
+    json_t *involved = new_reference(source);
     size_t count = 0;
     KUBE_EACH_MEMBER(message, reason, problems)
     {
@@ -385,7 +418,7 @@ static void send_events(const struct source *source, json_t *problems)
 void kube_status_task(struct kube *kube, const char *key)
 {
     struct report report = new_report(kube, key, "");
-    if (report.source.object == NULL) {
+    if (report.source.object == NULL || kube_is_unreadable(kube, report.source.namespace_)) {
         return;
     }
     json_t *problems = value_at(report.facts, "problems");

@@ -6,6 +6,7 @@
 #include "admin/server/handlers/member_confinement.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "proto/codec/json_path.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -37,6 +38,11 @@ static json_t *member_json(const struct admin_member *member)
     (void)json_object_set_new(json, "version", problem_string(member->version));
     if (member->zone[0] != '\0') {
         (void)json_object_set_new(json, "zone", problem_string(member->zone));
+    }
+    json_t *labels = member->labels != NULL ? value_child(json, "labels") : NULL;
+    for (size_t i = 0; i < member->label_count; i++) {
+        (void)json_object_set_new(labels, member->labels[i]->key,
+                                  problem_string(member->labels[i]->value));
     }
     (void)json_object_set_new(json, "revision", json_integer((json_int_t)member->revision));
     (void)json_object_set_new(json, "lag", json_integer((json_int_t)member->lag));

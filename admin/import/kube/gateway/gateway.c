@@ -16,9 +16,10 @@ bool gateway_is_ip(const char *text)
 void gateway_class_task(struct kube *kube, const char *id)
 {
     struct source source = kube_source(kube, id);
-    if (!text_at_is(source.object, "spec.controllerName", GATEWAY_CONTROLLER)) {
+    if (kube_class_party(kube, source.object) != KUBE_THIS_ROUTER) {
         return;
     }
+    (void)kube_publish(kube, "classes of %s", text_at(source.object, "spec.controllerName"));
     kube_set(kube_status_fact(&source), "ours", json_true());
     if (value_at(source.object, "spec.parametersRef") != NULL) {
         kube_fault(kube_status_fact(&source), "Accepted", "InvalidParameters",
@@ -276,11 +277,12 @@ static const json_t *class_of(const struct source *gateway)
                      text_at(gateway->object, "spec.gatewayClassName"));
 }
 
+/* The Policies of a Gateway may be among the objects that cannot be read. */
 static bool is_ours(const struct source *gateway)
 {
-    return gateway->object != NULL &&
-           (!gateway->kube->live ||
-            text_at_is(class_of(gateway), "spec.controllerName", GATEWAY_CONTROLLER));
+    struct kube *kube = gateway->kube;
+    return gateway->object != NULL && !kube_is_unreadable(kube, gateway->namespace_) &&
+           (!kube->live || kube_class_party(kube, class_of(gateway)) == KUBE_THIS_ROUTER);
 }
 
 #define REFERENCE  "{group: x, kind: x, namespace: x, name: x}"
@@ -312,12 +314,15 @@ void gateway_task(struct kube *kube, const char *id)
 {
     struct source gateway = kube_source(kube, id);
     if (!is_ours(&gateway)) {
-        if (class_of(&gateway) == NULL) { /* the class may return, but a released address cannot */
+        /* The class may return, but a released address cannot. */
+        if (class_of(&gateway) == NULL || kube_is_unreadable(kube, gateway.namespace_)) {
             gateway_keep_service(&gateway);
         }
         return;
     }
     json_t *plan = draft_plan(&gateway, &gateway);
+    kube_set_text(plan, "controller", text_at(class_of(&gateway), "spec.controllerName"));
+    kube_set_text(plan, "shard", kube_gateway_shard(&gateway));
     check_for_import(&gateway, gateway_shape, plan);
     kube_check_gateway_policies(&gateway, id);
     if (value_at(gateway.object, "spec.infrastructure.parametersRef") != NULL ||

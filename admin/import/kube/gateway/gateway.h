@@ -3,7 +3,8 @@
  *
  * An owner is a Gateway or a ListenerSet. Its plan has the id of the "gateway", "faults" and
  * "listeners". The plan of a Gateway also has the "addresses" that it holds, or "usesNodes" if they
- * are the published ones. Each listener has "name", "port", "protocol", "host", "namespaces",
+ * are the published ones, the "controller" name of its class, and the "shard" whose addresses it
+ * has instead of the router's. Each listener has "name", "port", "protocol", "host", "namespaces",
  * "kinds", "faults", and:
  *
  *   table      the Skein listener that serves it, if it has its port
@@ -19,10 +20,9 @@
 #ifndef SKEIN_ADMIN_IMPORT_KUBE_GATEWAY_GATEWAY_H
 #define SKEIN_ADMIN_IMPORT_KUBE_GATEWAY_GATEWAY_H
 
-#include "admin/import/kube/kube_internal.h"
+#include "admin/import/kube/kube_router.h"
 
 #define GATEWAY_GROUP      "gateway.networking.k8s.io"
-#define GATEWAY_CONTROLLER "skein.dev/gateway"
 #define GATEWAY_NO_BACKEND "unresolved-backend-ref" /* a Backend that does not exist */
 
 /* ---- gateway.c: one Gateway or ListenerSet ---- */

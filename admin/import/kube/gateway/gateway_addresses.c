@@ -100,6 +100,23 @@ static bool is_offered(const struct address_book *book, const char *address)
            kube_offers_address(&book->all->kube->options, address);
 }
 
+/* False if the address is known to lead to other nodes than those of the Gateway's Shard. */
+static bool fits(const struct source *gateway, const char *address)
+{
+    const json_t *placement = kube_placement(gateway->kube, text_at(gateway->fact, "shard"));
+    return json_object_get(value_at(placement, "closed"), address) == NULL;
+}
+
+static bool is_published(const struct address_book *book, const struct source *gateway,
+                         const char *address)
+{
+    const char *shard = text_at(gateway->fact, "shard");
+    if (*shard == '\0') {
+        return json_object_get(book->published, address) != NULL;
+    }
+    return kube_contains(value_at(kube_placement(gateway->kube, shard), "addresses"), address);
+}
+
 static bool is_held_by(const struct address_book *book, const char *address,
                        const struct source *gateway)
 {
@@ -108,7 +125,8 @@ static bool is_held_by(const struct address_book *book, const char *address,
 
 static void hold(const struct address_book *book, const char *address, const struct source *gateway)
 {
-    if (json_object_get(book->holders, address) == NULL && is_offered(book, address)) {
+    if (json_object_get(book->holders, address) == NULL && is_offered(book, address) &&
+        fits(gateway, address)) {
         put(book->holders, address, json_string(gateway->namespace_));
     }
 }
@@ -126,8 +144,10 @@ static void check_request(const struct address_book *book, struct source *gatewa
     bool has_own = false;
     KUBE_EACH(item, requested)
     {
-        if (json_object_get(book->published, text_of(item)) != NULL) {
+        if (is_published(book, gateway, text_of(item))) {
             shared = text_of(item);
+        } else if (!fits(gateway, text_of(item))) {
+            refuse(gateway, text_of(item), "leads to the nodes of another Shard");
         } else if (is_offered(book, text_of(item))) {
             has_own = true;
         } else {
@@ -218,24 +238,31 @@ static void keep_former(const struct address_book *book, struct source *gateway)
     const json_t *former = former_addresses(book, gateway);
     KUBE_EACH(item, former)
     {
-        if (is_held_by(book, text_of(item), gateway) &&
+        if (is_held_by(book, text_of(item), gateway) && fits(gateway, text_of(item)) &&
             (faulty || (is_waiting(gateway) && json_object_del(book->pool, text_of(item)) == 0))) {
             kube_append(gateway->fact, "addresses", json_string(text_of(item)));
         }
     }
 }
 
+/* If the pool has no address for its nodes, a Gateway uses their shared listeners. */
 static void assign_from_pool(const struct address_book *book, struct source *gateway)
 {
-    void *first;
-    while (is_waiting(gateway) && (first = json_object_iter(book->pool)) != NULL) {
-        const char *address = kube_printf(gateway->kube, "%s", json_object_iter_key(first));
-        (void)json_object_del(book->pool, address);
-        if (json_object_get(book->holders, address) == NULL && is_offered(book, address)) {
+    struct kube *kube = gateway->kube;
+    const json_t *all = kube_words(kube, text_or(kube->options.address_pool, ""), ",");
+    bool has_pool = false;
+    for (size_t i = 0; i < json_array_size(all) && is_waiting(gateway); i++) {
+        const char *address = gateway_canonical_ip(kube, text_of(json_array_get(all, i)));
+        if (!fits(gateway, address)) {
+            continue;
+        }
+        has_pool = true;
+        if (json_object_del(book->pool, address) == 0 &&
+            json_object_get(book->holders, address) == NULL && is_offered(book, address)) {
             kube_append(gateway->fact, "addresses", json_string(address));
         }
     }
-    if (is_waiting(gateway) && *text_or(gateway->kube->options.address_pool, "") != '\0') {
+    if (is_waiting(gateway) && has_pool) {
         gateway_disable(gateway, gateway->fact, "Programmed", "AddressNotAssigned",
                         "the address pool is exhausted");
     }

@@ -353,7 +353,7 @@ void gateway_layer4_task(struct kube *kube, const char *key)
     json_t *document = kube_document(kube, kind, routes->namespace_, name, spec);
     kube_set_text(document, "spec.port", port);
     kube_copy(value_at(document, "spec"), routes->fact, "addresses proxyProtocol");
-    kube_set(document, "metadata.labels", json_incref(value_at(routes->object, "metadata.labels")));
+    kube_set(document, "metadata.labels", json_incref(kube_route_labels(routes)));
     if (!json_is_true(value_at(rule, "blocked")) && !routes->blocked) {
         (void)kube_emit(routes, NULL, document);
         gateway_record_holdings(kube, document, value_at(routes->fact, "holdings"));

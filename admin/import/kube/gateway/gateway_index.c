@@ -35,7 +35,7 @@ void gateway_index_task(struct kube *kube, const char *key)
 {
     const char *id = strchr(key, ' ') + 1;
     const json_t *plan = graph_any_fact(kube->graph, key);
-    kube_copy(kube_publish(kube, "parent %s", id), plan, "gateway blocked");
+    kube_copy(kube_publish(kube, "parent %s", id), plan, "gateway blocked controller shard");
     KUBE_EACH(listener, value_at(plan, "listeners"))
     {
         kube_append(kube_publish(kube, "section %s/%s", id, text_at(listener, "name")), "listeners",

@@ -146,19 +146,31 @@ static void add_identity(const struct source *gateway, json_t *service)
                           text_at(gateway->object, "metadata.uid"), "controller", true));
     put(labels, OWNER_LABEL, json_string(kube->options.router_name));
     put(kube_child(metadata, "annotations"), OWNER_LABEL, json_string(kube->options.router_name));
+    put(labels, CONTROLLER_LABEL, json_string(kube->options.controller_id));
     put(labels, GATEWAY_GROUP "/gateway-name",
         json_string(strlen(gateway->name) <= LABEL_BYTES_MAX ? gateway->name : name));
 }
 
+/* Version 0.5 named only the router. */
+bool kube_is_written_by(const struct kube_options *options, const json_t *object)
+{
+    if (*kube_label_of(object, CONTROLLER_LABEL) != '\0') {
+        return kube_is_for_controller(options, object);
+    }
+    return text_is(kube_label_of(object, OWNER_LABEL), options->router_name) ||
+           text_is(text_of(kube_annotation_of(object, OWNER_LABEL)), options->router_name);
+}
+
 const char *kube_service_gateway(const struct kube_options *options, const json_t *service)
 {
-    const json_t *label = json_object_get(value_at(service, "metadata.labels"), OWNER_LABEL);
-    if (!text_is(text_of(label), options->router_name) &&
-        !text_is(text_of(kube_annotation_of(service, OWNER_LABEL)), options->router_name)) {
+    if (!kube_is_written_by(options, service)) {
         return "";
     }
-    return text_at(
-        kube_find_entry(value_at(service, "metadata.ownerReferences"), "kind", "Gateway"), "uid");
+    const json_t *owners = value_at(service, "metadata.ownerReferences");
+    if (owners == NULL && *kube_label_of(service, GATEWAY_GROUP "/gateway-name") != '\0') {
+        return KUBE_NO_GATEWAY;
+    }
+    return text_at(kube_find_entry(owners, "kind", "Gateway"), "uid");
 }
 
 /* The API server refuses fields that the type of a Service has no use for. */
@@ -185,6 +197,39 @@ static void fit_to_type(struct source *gateway, json_t *service)
     }
 }
 
+/* The Service of a group of nodes has its own defaults, since the group may be an internal one. */
+static void add_nodes(const struct source *gateway, const char *shard, json_t *service)
+{
+    struct kube *kube = gateway->kube;
+    const struct kube_options *options = &kube->options;
+    const char *nodes = options->nodes_service;
+    if (*shard != '\0') {
+        nodes = text_at(kube_placement(kube, shard), "service");
+    }
+    kube_set_text(service, "nodes", nodes);
+    if (strncmp(nodes, options->nodes_service, strcspn(options->nodes_service, "/") + 1) != 0) {
+        kube_set(service, "error",
+                 json_sprintf("no Service beside %s leads only to the nodes of Shard %s",
+                              options->nodes_service, shard));
+    }
+    const json_t *text =
+        kube_annotation_of(kube_object(kube, kube_printf(kube, "Service/%s", nodes)),
+                           OPTION_PREFIX "gateway-defaults");
+    json_t *defaults = kube_keep(kube, json_loads(text_of(text), 0, NULL));
+    if (text != NULL && !json_is_object(defaults)) {
+        kube_set(service, "error",
+                 json_sprintf(OPTION_PREFIX "gateway-defaults of %s is no JSON object", nodes));
+    }
+    KUBE_EACH_MEMBER(key, value, defaults)
+    {
+        add_annotation(service, key, text_of(value));
+    }
+    for (size_t i = 0; text == NULL && i < options->service_annotation_count; i++) {
+        const char *pair = options->service_annotations[i], *equals = strchr(pair, '=');
+        add_annotation(service, kube_prefix(kube, pair, equals - pair), equals + 1);
+    }
+}
+
 void gateway_draft_service(struct source *gateway, json_t *plan)
 {
     struct kube *kube = gateway->kube;
@@ -196,10 +241,7 @@ void gateway_draft_service(struct source *gateway, json_t *plan)
                                                 text_at(gateway->object, "metadata.uid"), "http3",
                                                 options->http3 ? "true" : "false", "spec", "type",
                                                 "LoadBalancer", "externalTrafficPolicy", "Local"));
-    for (size_t i = 0; i < options->service_annotation_count; i++) {
-        const char *pair = options->service_annotations[i], *equals = strchr(pair, '=');
-        add_annotation(service, kube_prefix(kube, pair, equals - pair), equals + 1);
-    }
+    add_nodes(gateway, text_at(plan, "shard"), service);
     KUBE_EACH_MEMBER(key, value, value_at(gateway->object, "spec.infrastructure.annotations"))
     {
         add_annotation(service, key, text_of(value));
@@ -321,19 +363,24 @@ static bool report_service(struct source *gateway, const json_t *wanted)
     struct kube *kube = gateway->kube;
     const char *name = text_at(wanted, "metadata.name"), *uid = text_at(wanted, "uid");
     const json_t *stored = kube_find(kube, "Service", text_at(wanted, "metadata.namespace"), name);
-    bool is_taken = stored != NULL && !text_at_is(stored, "gateway", uid);
+    bool is_taken = stored != NULL && !text_at_is(stored, "gateway", uid) &&
+                    !text_at_is(stored, "gateway", KUBE_NO_GATEWAY);
     json_t *fact = kube_status_fact(gateway);
     json_t *addresses = is_taken ? json_array() : find_addresses(wanted, stored);
     kube_set(fact, "addresses", addresses);
     const char *requested = text_at(wanted, "spec.loadBalancerIP");
     const json_t *refusal = json_object_get(graph_value(kube->graph, "service refusals"), uid);
-    const char *nodes = kube->options.nodes_service;
+    const char *nodes = text_at(wanted, "nodes");
     if (value_at(wanted, "error") != NULL) {
         report_failure(
             gateway, "InvalidParameters",
             kube_printf(kube, "%s; the Service %s is not written", text_at(wanted, "error"), name));
     } else if (value_at(wanted, "spec.ports") == NULL) {
         return false; /* the Gateway or its listeners have the cause */
+    } else if (stored == NULL && kube_awaits_shards(kube)) {
+        /* It might get the load balancer of the wrong nodes, which cannot be changed later. */
+        kube_fault(fact, "Programmed", "Pending", "the nodes do not have their Shards yet");
+        return false;
     } else if (is_taken) {
         report_failure(
             gateway, "ServiceConflict",
@@ -363,7 +410,7 @@ void gateway_services_task(struct kube *kube, const char *key)
         json_t *service = kube_child(all, text_at(wanted, "uid"));
         struct source gateway = {.kube = kube, .id = id};
         if (value_at(wanted, "metadata") != NULL && report_service(&gateway, wanted)) {
-            kube_copy(service, wanted, "metadata spec");
+            kube_copy(service, wanted, "metadata spec nodes");
         }
     }
     if (kube->sink->services != NULL) {

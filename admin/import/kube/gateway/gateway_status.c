@@ -136,10 +136,16 @@ static void add_addresses(const struct report *report, json_t *plan, json_t *sta
         addresses = value_at(report->facts, "addresses");
         kube_copy_fault(plan, "Programmed", NULL, value_at(report->facts, "faults.Programmed"));
     } else if (addresses == NULL && value_at(plan, "faults.Programmed") == NULL) {
-        addresses = graph_value(report->source.kube->graph, "addresses");
+        struct kube *kube = report->source.kube;
+        const char *shard = text_at(plan, "shard");
+        const char *message = "the load balancer of the nodes has no address yet";
+        addresses = graph_value(kube->graph, "addresses");
+        if (*shard != '\0') {
+            addresses = value_at(kube_placement(kube, shard), "addresses");
+            message = kube_printf(kube, "no address leads only to the nodes of Shard %s", shard);
+        }
         if (addresses != NULL && json_array_size(addresses) == 0) {
-            kube_fault(plan, "Programmed", "AddressNotAssigned",
-                       "the load balancer of the nodes has no address yet");
+            kube_fault(plan, "Programmed", "AddressNotAssigned", message);
         }
     }
     kube_set(status, "addresses", json_array());

@@ -26,7 +26,7 @@ static bool is_our_class(struct kube *kube, const char *name)
         }
     }
     return (kube->options.nginx_class && text_is(name, "nginx")) ||
-           text_at_is(object, "spec.controller", SKEIN "ingress");
+           kube_class_party(kube, object) == KUBE_THIS_ROUTER;
 }
 
 /* Of several default classes, Kubernetes takes the newest. */
@@ -121,7 +121,8 @@ void ingress_class_task(struct kube *kube, const char *id)
     if (text_at_is(class_.object, "spec.controller", OPENSHIFT_CONTROLLER)) {
         (void)graph_publish(kube->graph, OPENSHIFT_CLASSES_KEY);
     }
-    if (!kube->live || !is_our_class(kube, class_.name)) {
+    bool is_ours = is_our_class(kube, class_.name);
+    if (!kube->live || (!is_ours && kube_class_party(kube, class_.object) == KUBE_THIRD_PARTY)) {
         return;
     }
     const json_t *flag = kube_annotation(&class_, "ingressclass.kubernetes.io/is-default-class");
@@ -129,7 +130,9 @@ void ingress_class_task(struct kube *kube, const char *id)
         (void)graph_publish(kube->graph, "default class");
     }
     class_.quiet = true; /* its Ingresses report its errors */
-    plan_class(&class_, kube_publish(kube, "class plan %s", class_.name));
+    if (is_ours) {
+        plan_class(&class_, kube_publish(kube, "class plan %s", class_.name));
+    }
 }
 
 void ingress_check_class(struct source *source)
@@ -171,18 +174,7 @@ static json_t *class_addresses(struct kube *kube, const json_t *plan)
     if (value_at(plan, "service") == NULL) {
         return json_pack("O?", value_at(plan, "addresses"));
     }
-    const json_t *service =
-        kube_object(kube, kube_printf(kube, "Service/%s", text_at(plan, "service")));
-    json_t *addresses = json_array();
-    KUBE_EACH(entry, value_at(service, "status.loadBalancer.ingress"))
-    {
-        const char *address = text_or(text_at(entry, "ip"), text_at(entry, "hostname"));
-        if (*address != '\0') {
-            (void)json_array_append_new(addresses, json_string(address));
-        }
-    }
-    (void)json_array_extend(addresses, value_at(service, "spec.externalIPs"));
-    return addresses;
+    return kube_service_addresses(kube, text_at(plan, "service"));
 }
 
 bool ingress_is_ours(struct source *source)

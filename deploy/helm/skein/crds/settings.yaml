@@ -32,7 +32,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: "object"
-        description: "The settings of Skein's nodes. Its name is `default`, or that of a router."
+        description: "The settings of the nodes. Its name is `default`, or that of a router."
         required: ["spec"]
         properties:
           apiVersion: {"type": "string"}
