@@ -165,6 +165,45 @@ static void prefer_zone(struct kube *kube, const json_t *service, json_t *spec)
     }
 }
 
+static bool has_ready_pod(json_t *pods)
+{
+    KUBE_EACH_MEMBER(address, value, pods)
+    {
+        if (json_integer_value(json_array_get(value, 0)) == POD_READY) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/*
+ * A connection to the cluster IP of an idled Service starts its pods. OVN-Kubernetes drops the
+ * packets, and replaces the first annotation by the second before a pod is ready. Requests
+ * therefore wait with either annotation, for as long as its grace period.
+ */
+static void apply_idling(struct kube *kube, const struct service_ref *ref, json_t *pods,
+                         json_t *spec)
+{
+    const json_t *service = kube_find(kube, "Service", ref->namespace_, ref->name);
+    const json_t *port = kube_service_port(kube, ref);
+    const char *address = text_or(text_at(service, "spec.clusterIP"), "None");
+    bool is_idled = *text_of(kube_annotation_of(service, KUBE_IDLED_ANNOTATION)) != '\0';
+    if (!kube->live || port == NULL || text_is(address, "None") ||
+        (!is_idled && kube_annotation_of(service, KUBE_UNIDLED_ANNOTATION) == NULL)) {
+        return;
+    }
+    if (is_idled && (ref->cluster_ip || !has_ready_pod(pods))) {
+        add_pod(kube, pods, address, text_at(port, "port"), POD_READY, "");
+        kube_set(spec, "healthCheck", json_pack("{ss}", "type", "None")); /* a probe wakes it */
+        kube_remove(spec, "backupOnlyWhenDown");
+    }
+    if (!ref->is_udp && value_at(spec, "waitForEndpoint") == NULL &&
+        value_at(spec, "waitForRestart") == NULL &&
+        kube_nodes_support(kube, CAPABILITY_ROUTE_SCHEME)) {
+        kube_set_text(spec, "waitForEndpoint", "30s");
+    }
+}
+
 static void resolve(struct kube *kube, const struct service_ref *ref, const char *external_port,
                     json_t *spec)
 {
@@ -189,6 +228,7 @@ static void resolve(struct kube *kube, const struct service_ref *ref, const char
     } else if ((service != NULL || !kube->live) && (ref->is_pod_port || !is_number(ref->port))) {
         add_slices(kube, ref, ref->port, pods);
     }
+    apply_idling(kube, ref, pods, spec);
     add_endpoints(kube, pods, spec);
     prefer_zone(kube, service, spec);
 }

@@ -170,7 +170,8 @@ static enum kube_controller find_controller(const char *text, bool is_class)
 
 bool kube_reads_service_annotation(const char *name)
 {
-    return after(name, "skein.dev/") != NULL;
+    return after(name, "skein.dev/") != NULL ||
+           among(name, KUBE_IDLED_ANNOTATION " " KUBE_UNIDLED_ANNOTATION);
 }
 
 /* Whether a path ends with a slash and an asterisk, which GKE's default class takes as a prefix. */

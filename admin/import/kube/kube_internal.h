@@ -288,6 +288,9 @@ static inline bool kube_is_foreign(const struct source *source)
 
 /* ---- kube_backend.c ---- */
 
+#define KUBE_IDLED_ANNOTATION   "idling.alpha.openshift.io/idled-at"
+#define KUBE_UNIDLED_ANNOTATION "k8s.ovn.org/unidled-at"
+
 /*
  * Returns the name of a Backend for routes of the namespace. options is its spec without endpoints.
  * An import puts the Backend in that namespace, and the controller in that of the Service.
