@@ -1,7 +1,7 @@
 /*
  * Converts annotation values, and reports the annotations that no translator read.
  */
-#include "admin/import/kube/kube_internal.h"
+#include "admin/import/kube/ingress/ingress.h"
 
 #include "proto/codec/near.h"
 #include "proto/validate/checks.h"
@@ -146,7 +146,7 @@ static json_t *convert(struct source *source, const struct annotation_rule *rule
     case AS_LIST:
         return kube_split(text, ", \t\r\n");
     case AS_ADDRESSES: /* the OpenShift router, which has only allow lists, skips invalid entries */
-        return kube_networks(text, text_is(source->kind, "Route"));
+        return kube_networks(text, source->controller == CONTROLLER_OPENSHIFT);
     case AS_LIMIT:
     case AS_SIZE:
         return to_number(source, rule, value);
@@ -194,21 +194,101 @@ void kube_skip_annotations(struct source *source, const char *patterns, const ch
     }
 }
 
-/* The controller denies an object only if an annotation looks like an access rule. */
-static void report_live(struct source *source, const char *name, const json_t *value)
+#define FLAG_HINT "; start skein-kube with --foreign-annotations"
+
+/* OpenShift copies all annotations of an Ingress to its Routes, also those of an HTTP-01 solver. */
+static bool has_no_effect(const struct source *source, const char *name, const char *value)
 {
-    struct source original = *source; /* ingress-nginx ignored those of other controllers */
-    original.controller = CONTROLLER_NGINX;
-    original.is_controller_known =
-        text_is(source->kind, "Ingress") && text_is(ingress_class_name(source), "nginx");
-    if (kube_is_access_annotation(name, text_of(value)) &&
-        kube_why_harmless(&original, name, text_of(value)) == NULL) {
-        kube_report(source, KUBE_BLOCK, value, "%s cannot be translated", name);
+    if (among(name, NGINX "whitelist-source-range " NGINX "allowlist-source-range")) {
+        return text_is(value, "0.0.0.0/0,::/0");
+    }
+    return source->controller == CONTROLLER_OPENSHIFT &&
+           kube_is_listed("route.openshift.io/termination route.openshift.io/reconcile-labels "
+                          "route.openshift.io/destination-ca-certificate-secret "
+                          "kubernetes.io/ingress.class *cert-manager.io/*",
+                          name, value);
+}
+
+/* ingress-nginx ignored the annotations of other controllers, and all those of Services. */
+static bool was_served_by_nginx(const struct source *source)
+{
+    return text_is(source->kind, "Ingress") && !kube_is_foreign(source) &&
+           text_is(ingress_class_name(source), "nginx");
+}
+
+static bool may_have_effect(const struct source *source, enum kube_controller controller,
+                            bool is_known, const char *name, const json_t *value)
+{
+    struct source original = *source;
+    original.controller = controller;
+    original.is_controller_known = is_known;
+    return kube_why_harmless(&original, name, text_of(value)) == NULL;
+}
+
+/*
+ * The controller denies an object if an annotation looks like an access rule, or if it belongs to
+ * the controller that --foreign-annotations has chosen.
+ */
+static bool must_deny(const struct source *source, const char *name, const json_t *value)
+{
+    if (source->controller >= CONTROLLER_NGINX_INC &&
+        may_have_effect(source, source->controller, true, name, value)) {
+        return true;
+    }
+    return kube_is_access_annotation(name, text_of(value)) &&
+           may_have_effect(source, CONTROLLER_NGINX, was_served_by_nginx(source), name, value);
+}
+
+static bool is_worth_an_event(const struct source *source, const char *name, const json_t *value)
+{
+    return text_is(source->kind, "Ingress") && kube_is_foreign_annotation(name) &&
+           may_have_effect(source, CONTROLLER_NGINX, false, name, value);
+}
+
+static void report_live(struct source *source, const char *name, const json_t *value,
+                        bool flag_helps)
+{
+    const char *hint = flag_helps ? FLAG_HINT : "";
+    if (has_no_effect(source, name, text_of(value))) {
+        return;
+    }
+    if (must_deny(source, name, value)) {
+        kube_report(source, KUBE_BLOCK, value, "%s cannot be translated%s", name, hint);
     } else if (kube_is_listed(NGINX "default-backend " NGINX "mirror-target nginx.org/rewrites",
                               name, "")) {
         kube_report(source, KUBE_ERROR, value, "%s cannot be translated", name);
-    } else if (strstr(name, "ingress.") != NULL || strstr(name, "router.") != NULL) {
-        kube_report(source, KUBE_NOTE, value, "%s is ignored", name);
+    } else if (strstr(name, "ingress.") != NULL || strstr(name, "router.") != NULL || flag_helps ||
+               is_worth_an_event(source, name, value)) {
+        kube_report(source, KUBE_NOTE, value, "%s is ignored%s", name, hint);
+    }
+}
+
+static const char *service_hint(const struct source *source, const char *name, const json_t *value)
+{
+    struct source reader = *source;
+    reader.controller = ingress_protocol_reader(name, text_of(value));
+    if (reader.controller == CONTROLLER_UNKNOWN) {
+        return "";
+    }
+    if (reader.controller == ingress_live_dialect(source)) {
+        return FLAG_HINT;
+    }
+    return kube_printf(source->kube, "; --foreign-annotations translates it for an Ingress of %s",
+                       kube_controller_name(&reader));
+}
+
+static void report_live_service(struct source *source, const char *service, const char *name,
+                                const json_t *value)
+{
+    if (!is_worth_an_event(source, name, value)) {
+        return;
+    }
+    if (!was_served_by_nginx(source) && must_deny(source, name, value)) {
+        kube_report(source, KUBE_BLOCK, NULL, "%s of Service %s cannot be translated", name,
+                    service);
+    } else {
+        kube_report(source, KUBE_NOTE, NULL, "%s of Service %s is ignored%s", name, service,
+                    service_hint(source, name, value));
     }
 }
 
@@ -237,6 +317,10 @@ void kube_report_unread(struct source *source)
     (void)kube_annotation(source, KUBE_REQUIRED_ANNOTATION);
     (void)kube_annotation(source, "kubectl.kubernetes.io/last-applied-configuration");
     (void)kube_annotation(source, "openshift.io/host.generated");
+    const json_t *still_unread = source->unread;
+    if (source->kube->live && text_is(source->kind, "Ingress")) {
+        still_unread = ingress_unread_with_flag(source);
+    }
     KUBE_EACH_MEMBER(name, value, source->unread)
     {
         const char *reason =
@@ -244,7 +328,7 @@ void kube_report_unread(struct source *source)
         if (reason == NULL && kube_is_dispensable(name)) {
             kube_report(source, KUBE_CHANGED, value, "%s is ignored", name);
         } else if (source->kube->live) {
-            report_live(source, name, value);
+            report_live(source, name, value, json_object_get(still_unread, name) == NULL);
         } else if (reason != NULL) {
             kube_report(source, KUBE_NOTE, value, "%s is ignored%s", name, reason);
         } else {
@@ -256,17 +340,23 @@ void kube_report_unread(struct source *source)
     }
 }
 
-void kube_check_service(struct source *source, const json_t *service)
+void kube_check_service(struct source *source, const struct service_ref *ref)
 {
-    json_t *annotations = source->kube->live ? NULL : value_at(service, "metadata.annotations");
-    KUBE_EACH_MEMBER(name, value, annotations)
+    const json_t *service = kube_find(source->kube, "Service", ref->namespace_, ref->name);
+    KUBE_EACH_MEMBER(name, value, value_at(service, "metadata.annotations"))
     {
+        if (kube_is_foreign(source) &&
+            ingress_protocol_reader(name, text_of(value)) == source->controller) {
+            continue;
+        }
         /* These two controllers read no annotation of a Service. */
         bool is_unread = (source->controller == CONTROLLER_NGINX && source->is_controller_known) ||
                          source->controller == CONTROLLER_OPENSHIFT || after(name, NGINX) != NULL;
-        if (!is_unread && kube_why_harmless(source, name, text_of(value)) == NULL) {
+        if (source->kube->live) {
+            report_live_service(source, ref->name, name, value);
+        } else if (!is_unread && kube_why_harmless(source, name, text_of(value)) == NULL) {
             kube_report(source, KUBE_BLOCK, NULL, "%s of Service %s cannot be translated", name,
-                        text_at(service, "metadata.name"));
+                        ref->name);
         }
     }
 }

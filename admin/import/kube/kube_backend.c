@@ -1,7 +1,7 @@
 /*
  * Backends from Services and EndpointSlices.
  */
-#include "admin/import/kube/kube_internal.h"
+#include "admin/import/kube/ingress/ingress.h"
 
 #include "node/base/addr.h"
 #include "proto/validate/validate.h"
@@ -324,7 +324,13 @@ static void check_app_protocol(struct source *source, const struct service_ref *
                             !json_is_true(value_at(source->policy, "ssl-passthrough")) &&
                             !kube_is_listed("passthrough reencrypt",
                                             text_at(source->object, "spec.tls.termination"), "");
-    if (!sends_plain_http || !kube_is_listed("kubernetes.io/wss wss https grpcs", protocol, "")) {
+    if (!sends_plain_http) {
+        return;
+    }
+    if (!kube_is_listed("kubernetes.io/wss wss https grpcs", protocol, "")) {
+        if (text_is(source->kind, "Ingress")) {
+            ingress_check_plaintext(source, service);
+        }
         return;
     }
     const char *message =
@@ -343,9 +349,8 @@ const char *kube_backend(struct source *source, const char *namespace_,
     if (*service->name == '\0') {
         kube_report(source, KUBE_BLOCK, service->at, "the backend does not name a Service");
     }
-    if (!source->kube->live) {
-        kube_check_service(source,
-                           kube_find(source->kube, "Service", service->namespace_, service->name));
+    if (!source->kube->live) { /* the controller does this in the survey of an Ingress */
+        kube_check_service(source, service);
     }
     struct source scope = *source; /* a Policy closes only the routes that use this Service */
     options = kube_backend_with_policies(&scope, namespace_, service, options);
@@ -367,6 +372,9 @@ const char *kube_backend(struct source *source, const char *namespace_,
                                           service->name, service->port, service->is_pod_port,
                                           service->app_protocol, "options", json_copy(options)));
     kube_set(request, "clusterIp", service->cluster_ip ? json_true() : NULL);
+    if (kube_is_foreign(source) && source->controller == CONTROLLER_OPENSHIFT) {
+        kube_set(request, "isLikeRoute", json_true());
+    }
     /* ingress-nginx connects to the targetPort of an ExternalName Service. */
     if (text_is(source->kind, "Ingress") && value_at(object, "spec.externalName") != NULL &&
         is_number(pod_port(port)) && !text_is(pod_port(port), text_at(port, "port"))) {
@@ -377,7 +385,7 @@ const char *kube_backend(struct source *source, const char *namespace_,
 }
 
 static void add_endpoint_policies(struct kube *kube, const struct service_ref *service,
-                                  json_t *spec)
+                                  bool is_for_route, json_t *spec)
 {
     bool is_external = value_at(kube_find(kube, "Service", service->namespace_, service->name),
                                 "spec.externalName") != NULL;
@@ -393,8 +401,7 @@ static void add_endpoint_policies(struct kube *kube, const struct service_ref *s
         }
     }
     /* The OpenShift router probes the pods of a Route as soon as there is a choice. */
-    if (service->is_pod_port && !service->is_udp && active > 1 &&
-        value_at(spec, "healthCheck") == NULL) {
+    if (is_for_route && !service->is_udp && active > 1 && value_at(spec, "healthCheck") == NULL) {
         kube_set_text(spec, "healthCheck.type", "Tcp");
     }
 }
@@ -413,7 +420,8 @@ void kube_backend_task(struct kube *kube, const char *key)
     json_t *spec = value_at(request, "options");
     kube_set(spec, "endpoints", json_array());
     resolve(kube, &service, text_at(request, "externalPort"), spec);
-    add_endpoint_policies(kube, &service, spec);
+    add_endpoint_policies(kube, &service,
+                          service.is_pod_port || value_at(request, "isLikeRoute") != NULL, spec);
     json_t *guests = kube_merged_facts(kube, kube_printf(kube, "guests %s", key));
     KUBE_EACH_MEMBER(namespace_, guest, guests)
     {

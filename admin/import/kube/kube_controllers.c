@@ -1,5 +1,5 @@
 /*
- * Decides which controller served an imported object, and what an annotation that no translator
+ * Decides which controller served an object, and what an annotation that no translator
  * has read meant to that controller.
  *
  * A list is a text of shell patterns with spaces between them. A pattern with = also tests the
@@ -168,9 +168,17 @@ static enum kube_controller find_controller(const char *text, bool is_class)
     return CONTROLLER_UNKNOWN;
 }
 
+bool kube_is_foreign_annotation(const char *name)
+{
+    return (find_controller(name, false) >= CONTROLLER_NGINX_INC ||
+            kube_is_listed("ingress.kubernetes.io/* " OPENSHIFT_ANNOTATIONS, name, "")) &&
+           !kube_is_listed(tools, name, "");
+}
+
 bool kube_reads_service_annotation(const char *name)
 {
     return after(name, "skein.dev/") != NULL ||
+           (kube_is_foreign_annotation(name) && !kube_is_listed(OPENSHIFT_ANNOTATIONS, name, "")) ||
            among(name, KUBE_IDLED_ANNOTATION " " KUBE_UNIDLED_ANNOTATION);
 }
 
@@ -208,13 +216,13 @@ static enum kube_controller infer_controller(const json_t *ingress)
 
 void kube_find_controller(struct source *source, const char *class_name)
 {
-    if (source->kube->live) {
-        return;
-    }
     const json_t *class_ = kube_find(source->kube, "IngressClass", "", class_name);
     const char *id = text_or(text_at(class_, "spec.controller"), class_name);
     enum kube_controller named =
         kube_is_listed("nginx.org/*", id, "") ? CONTROLLER_NGINX_INC : find_controller(id, true);
+    if (source->kube->live && after(id, "skein.dev/") != NULL) {
+        named = CONTROLLER_UNKNOWN; /* an Ingress may have come from any controller */
+    }
     enum kube_controller inferred = infer_controller(source->object);
     if (named == CONTROLLER_NGINX && inferred == CONTROLLER_NGINX_INC && class_ == NULL) {
         named = inferred; /* both name their class nginx */

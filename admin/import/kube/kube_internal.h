@@ -17,11 +17,11 @@
 
 #include <string.h>
 
-/* The controller that served an imported object. The live controller leaves it unknown. */
+/* The controller whose behavior an object gets. A live Ingress of ingress-nginx has none. */
 enum kube_controller {
     CONTROLLER_UNKNOWN,
     CONTROLLER_NGINX,
-    CONTROLLER_OPENSHIFT,
+    CONTROLLER_OPENSHIFT, /* foreign for an Ingress */
     CONTROLLER_NGINX_INC, /* this and the following ones are foreign */
     CONTROLLER_ALB,
     CONTROLLER_GCE,
@@ -264,8 +264,8 @@ void kube_skip_annotations(struct source *source, const char *patterns, const ch
 void kube_report_unread(struct source *source);
 /* Reports the object's annotations of skein.dev, except the `known` ones. */
 void kube_check_own_annotations(struct source *source, const json_t *object, const char *known);
-/* In an import, blocks the source if an annotation of a Service that it uses may have an effect. */
-void kube_check_service(struct source *source, const json_t *service);
+/* Reports the untranslated annotations of a Service that the source uses, and may block it. */
+void kube_check_service(struct source *source, const struct service_ref *ref);
 
 /* ---- kube_controllers.c ---- */
 
@@ -275,6 +275,8 @@ void kube_find_controller(struct source *source, const char *class_name);
 const char *kube_controller_name(const struct source *source);
 /* Whether the live model keeps this annotation of a Service. */
 bool kube_reads_service_annotation(const char *name);
+/* Whether it is an annotation of an Ingress controller other than ingress-nginx. */
+bool kube_is_foreign_annotation(const char *name);
 bool kube_is_access_annotation(const char *name, const char *value);
 /* Whether it is an annotation of ingress-nginx that has an effect, but none on access. */
 bool kube_is_dispensable(const char *name);
@@ -283,7 +285,8 @@ const char *kube_why_harmless(const struct source *source, const char *name, con
 
 static inline bool kube_is_foreign(const struct source *source)
 {
-    return source->controller >= CONTROLLER_NGINX_INC;
+    return source->controller >= CONTROLLER_NGINX_INC ||
+           (source->controller == CONTROLLER_OPENSHIFT && text_is(source->kind, "Ingress"));
 }
 
 /* ---- kube_backend.c ---- */
@@ -366,9 +369,19 @@ void kube_check_gateway_policies(struct source *owner, const char *gateway);
 /* Has a fact for each IngressClass whose Ingresses OpenShift turns into Routes. */
 #define OPENSHIFT_CLASSES_KEY "OpenShift classes"
 #define OPENSHIFT_CONTROLLER  "openshift.io/ingress-to-route"
+#define OPENSHIFT_ANNOTATIONS "route.openshift.io/* *router.openshift.io/*"
+/* With the id of an Ingress appended, has a fact for each Route that the Ingress owns. */
+#define OPENSHIFT_ROUTES_KEY "Routes of "
 
 void openshift_task(struct kube *kube, const char *id);
 void openshift_translate(struct source *source, json_t *host);
+/* These five also serve an Ingress that is translated for OpenShift. */
+void openshift_add_path(struct kube *kube, const char *path, json_t *spec);
+void openshift_add_hsts(struct source *source, json_t *spec);
+void openshift_add_policies(struct source *source, json_t *spec); /* after spec.tls is set */
+json_t *openshift_backend_options(struct source *source);
+/* A new reference. If ca is "", the service CA verifies the name of the Service. */
+json_t *openshift_backend_tls(struct source *source, const char *service, const char *ca);
 void ingress_class_task(struct kube *kube, const char *id);
 void ingress_middleware_task(struct kube *kube, const char *id);
 void ingress_task(struct kube *kube, const char *id);

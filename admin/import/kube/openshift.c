@@ -33,6 +33,9 @@ static const struct annotation_rule backend_rules[] = {
 
 static bool has_termination(const struct source *source, const char *termination)
 {
+    if (text_is(source->kind, "Ingress")) {
+        return keyword_matches(text_at(source->policy, "termination"), termination);
+    }
     return keyword_matches(text_at(source->object, "spec.tls.termination"), termination);
 }
 
@@ -80,7 +83,7 @@ static bool has_admission(const struct source *source, const char *status)
     return false;
 }
 
-static void add_hsts(struct source *source, json_t *spec)
+void openshift_add_hsts(struct source *source, json_t *spec)
 {
     const json_t *header = kube_annotation(source, HAPROXY "hsts_header");
     kube_set(spec, "hsts", kube_parse_hsts(text_of(header)));
@@ -118,7 +121,7 @@ static void add_tls(struct source *source, const json_t *tls, const char *namesp
                     "the certificate or its key is missing or invalid, or they do not match");
     }
     kube_set_text(spec, "tls.certificate", name);
-    add_hsts(source, spec);
+    openshift_add_hsts(source, spec);
 }
 
 static void add_headers(struct source *source, const char *direction, json_t *spec)
@@ -152,7 +155,7 @@ static void add_cookie(struct source *source, json_t *spec)
     kube_map_annotation(source, ROUTER "cookie_name", AS_TEXT, spec, "sticky.cookie");
 }
 
-static void add_policies(struct source *source, json_t *spec)
+void openshift_add_policies(struct source *source, json_t *spec)
 {
     bool http = !has_termination(source, "Passthrough");
     kube_map_annotation(source, HAPROXY "timeout", AS_MILLISECONDS, spec,
@@ -203,10 +206,21 @@ static const char *balance(struct source *source)
     return has_termination(source, "Passthrough") ? "Source" : "";
 }
 
-static json_t *backend_tls(struct source *source, const char *service)
+json_t *openshift_backend_options(struct source *source)
+{
+    json_t *options = kube_defaults(source->kube, "Route backend");
+    kube_set_text(options, "balance", balance(source));
+    kube_map_annotations(source, backend_rules, options);
+    /* kube_backend_task adds the default check, which depends on the number of pods. */
+    if (source->kube->live && value_at(options, "healthCheck.interval") == NULL) {
+        (void)json_object_del(options, "healthCheck");
+    }
+    return options;
+}
+
+json_t *openshift_backend_tls(struct source *source, const char *service, const char *ca)
 {
     const json_t *tls = value_at(source->object, "spec.tls");
-    const char *ca = text_at(tls, "destinationCACertificate");
     const char *trusted = text_or(ca, source->kube->options.service_ca);
     if (source->kube->live && *ca != '\0' && !kube_is_certificate(ca)) {
         kube_report(source, KUBE_BLOCK, tls, "destinationCACertificate has no valid certificate");
@@ -237,7 +251,8 @@ static void add_target(struct source *source, const json_t *target, const char *
         kube_report(source, KUBE_BLOCK, target, "expected a Service with a weight from 0 to 256");
     }
     if (has_termination(source, "Reencrypt")) {
-        kube_set(options, "tls", backend_tls(source, service.name));
+        const char *ca = text_at(source->object, "spec.tls.destinationCACertificate");
+        kube_set(options, "tls", openshift_backend_tls(source, service.name, ca));
     }
     const char *backend = kube_backend(source, namespace_, &service, options);
     json_t *earlier = unconst(kube_find_entry(value_at(spec, "to"), "backend", backend));
@@ -252,6 +267,10 @@ static void add_target(struct source *source, const json_t *target, const char *
 void openshift_task(struct kube *kube, const char *id)
 {
     struct source source = kube_source(kube, id);
+    const char *owner = text_at(source.object, "ownerIngress");
+    if (*owner != '\0') {
+        (void)kube_publish(kube, OPENSHIFT_ROUTES_KEY "Ingress/%s/%s", source.namespace_, owner);
+    }
     if (kube_shard_domain(&source) == NULL) {
         return; /* another router may select it */
     }
@@ -277,6 +296,14 @@ void openshift_task(struct kube *kube, const char *id)
     kube_set_text(kube_join_host(&source, "http", text_or(name, id)), "host", name);
 }
 
+void openshift_add_path(struct kube *kube, const char *path, json_t *spec)
+{
+    kube_set_text(spec, "path", *path == '/' ? kube_escape_path(kube, path) : path);
+    if (strlen(path) > 1 && path[strlen(path) - 1] == '/') {
+        kube_set_text(spec, "pathType", "StringPrefix"); /* /a/ does not match /a */
+    }
+}
+
 void openshift_translate(struct source *source, json_t *host)
 {
     const char *name = text_at(source->fact, "host");
@@ -289,24 +316,14 @@ void openshift_translate(struct source *source, json_t *host)
                     namespace_);
     }
     json_t *spec = json_object();
-    const char *path = text_at(source->object, "spec.path");
     kube_set_text(spec, "host", name);
-    kube_set_text(spec, "path", *path == '/' ? kube_escape_path(source->kube, path) : path);
-    if (strlen(path) > 1 && path[strlen(path) - 1] == '/') {
-        kube_set_text(spec, "pathType", "StringPrefix"); /* /a/ does not match /a */
-    }
+    openshift_add_path(source->kube, text_at(source->object, "spec.path"), spec);
     const json_t *tls = value_at(source->object, "spec.tls");
     if (json_object_size(tls) > 0) {
         add_tls(source, tls, namespace_, spec);
     }
-    add_policies(source, spec);
-    json_t *options = kube_defaults(source->kube, "Route backend");
-    kube_set_text(options, "balance", balance(source));
-    kube_map_annotations(source, backend_rules, options);
-    /* kube_backend_task adds the default check, which depends on the number of pods. */
-    if (source->kube->live && value_at(options, "healthCheck.interval") == NULL) {
-        (void)json_object_del(options, "healthCheck");
-    }
+    openshift_add_policies(source, spec);
+    json_t *options = openshift_backend_options(source);
     kube_report_unread(source);
     add_target(source, value_at(source->object, "spec.to"), namespace_, options, spec);
     KUBE_EACH(target, value_at(source->object, "spec.alternateBackends"))

@@ -63,7 +63,44 @@ static void skip_idle_rewrites(struct source *source)
     }
 }
 
-static void read_annotations(struct source *source, const json_t *host)
+static void check_services(struct source *source)
+{
+    json_t *backends = kube_keep(source->kube, json_array());
+    const json_t *paths = ingress_paths(source);
+    KUBE_EACH(path, paths)
+    {
+        (void)json_array_append(backends, value_at(path, "backend"));
+    }
+    (void)json_array_append(backends, unconst(ingress_default_backend(source)));
+    KUBE_EACH(backend, backends)
+    {
+        struct service_ref service = ingress_service(source, backend);
+        kube_check_service(source, &service);
+    }
+}
+
+/*
+ * A path that is not understood may stand for any path of its namespace. An expression is ranked by
+ * its length, as for ingress-nginx, so that it does not precede all paths of other namespaces.
+ */
+static void survey_foreign_paths(struct source *source, json_t *host)
+{
+    const json_t *paths = ingress_paths(source);
+    KUBE_EACH(path, paths)
+    {
+        json_t *spec = kube_keep(source->kube, json_object());
+        if (ingress_is_challenge(path)) {
+            continue;
+        }
+        if (!ingress_add_foreign_path(source, host, path, spec)) {
+            kube_set(source->policy, "blocksHost", json_true());
+        } else if (text_at_is(spec, "pathType", "Regex")) {
+            kube_set(host, "regex", json_true());
+        }
+    }
+}
+
+static void read_annotations(struct source *source, json_t *host)
 {
     static const char *const flags[] = {"ssl-redirect",    "force-ssl-redirect",
                                         "ssl-passthrough", "use-regex",
@@ -72,8 +109,14 @@ static void read_annotations(struct source *source, const json_t *host)
     kube_set_text(policy, "host", text_at(host, "name"));
     ingress_check_class(source);
     skip_idle_rewrites(source);
+    if (source->kube->live) {
+        check_services(source);
+    }
     if (kube_is_foreign(source)) {
         ingress_read_foreign(source);
+        if (source->kube->live) {
+            survey_foreign_paths(source, host);
+        }
         ingress_check_wider_hosts(source, host);
         kube_report_unread(source);
         return;
@@ -108,11 +151,11 @@ static void read_annotations(struct source *source, const json_t *host)
 void ingress_task(struct kube *kube, const char *id)
 {
     struct source source = kube_source(kube, id);
-    if (!ingress_is_ours(&source)) {
+    if (!ingress_is_ours(&source) || ingress_leave_to_routes(&source)) {
         return;
     }
     kube_set(kube_status_fact(&source), "ours", json_true());
-    kube_find_controller(&source, ingress_class_name(&source));
+    ingress_choose_dialect(&source);
     kube_check_shape(&source, shape);
     const json_t *rules = ingress_all_rules(&source);
     KUBE_EACH(rule, rules)
@@ -181,7 +224,7 @@ static void survey_server_snippet(struct source *source, json_t *host)
 void ingress_survey(struct source *source, json_t *host)
 {
     source->policy = kube_keep(source->kube, json_object());
-    kube_find_controller(source, ingress_class_name(source));
+    ingress_choose_dialect(source);
     if (!ingress_choose_rules(source, host)) {
         return;
     }
@@ -223,7 +266,17 @@ static const char *backend_name(struct source *source, const json_t *host, const
 {
     struct service_ref service = ingress_service(source, backend);
     service.cluster_ip = ingress_is_on(source, "service-upstream");
+    service.app_protocol =
+        source->controller == CONTROLLER_OPENSHIFT && !ingress_is_on(source, "ssl-passthrough");
     return kube_backend(source, kube_home(source, host), &service, options);
+}
+
+static json_t *backend_options(struct source *source, const json_t *backend)
+{
+    if (kube_is_foreign(source)) {
+        return ingress_foreign_options(source, backend);
+    }
+    return value_at(source->policy, "backend");
 }
 
 static int compare_paths(const void *left, const void *right)
@@ -336,7 +389,7 @@ static void add_tls(const struct source *source, json_t *host, json_t *spec)
 {
     ingress_add_tls(source, host, spec);
     if (kube_is_foreign(source)) {
-        ingress_apply_foreign_tls(source, spec);
+        ingress_apply_foreign_tls(source, host, spec);
         return;
     }
     if (text_at_is(spec, "tls.insecure", "Redirect")) {
@@ -376,17 +429,42 @@ static void add_cookie_path(const struct source *source, const json_t *path, jso
                   kube_escape_path(source->kube, kube_prefix(source->kube, text, len)));
 }
 
+static void fill_foreign_spec(struct source *source, json_t *host, const json_t *path,
+                              const json_t *backend, json_t *spec)
+{
+    const json_t *route = value_at(source->policy, "route");
+    if (source->kube->live && ingress_is_challenge(path)) {
+        add_path(source, host, path, spec);
+        kube_copy(spec, route, "allowFrom denyFrom");
+        ingress_add_tls(source, host, spec);
+        kube_remove(spec, "hsts");
+        ingress_open_solver(source, host, spec);
+        return;
+    }
+    (void)json_object_update_new(spec, json_deep_copy(route));
+    (void)ingress_add_foreign_path(source, host, path, spec);
+    if (source->kube->live) {
+        bool is_exact = text_at_is(spec, "pathType", "Exact");
+        kube_set(spec, "priority", path_priority(host, ingress_path_text(path), is_exact));
+    }
+    if (ingress_is_on(source, "ssl-passthrough")) {
+        kube_set(spec, "tls",
+                 json_pack("{ss ss si}", "termination", "Passthrough", "insecure", "Redirect",
+                           "redirectStatus", 302));
+        return;
+    }
+    ingress_apply_alb_action(source, backend, spec);
+    add_tls(source, host, spec);
+    ingress_trim_local(spec);
+}
+
 /* A Route spec without its Backends, as a new reference. */
 static json_t *new_spec(struct source *source, json_t *host, const json_t *path,
                         const json_t *backend)
 {
     json_t *spec = json_pack("{ss}", "host", text_at(host, "name"));
     if (kube_is_foreign(source)) {
-        (void)json_object_update_new(spec, json_deep_copy(value_at(source->policy, "route")));
-        ingress_add_foreign_path(source, host, path, spec);
-        ingress_apply_alb_action(source, backend, spec);
-        add_tls(source, host, spec);
-        ingress_trim_local(spec);
+        fill_foreign_spec(source, host, path, backend, spec);
         return spec;
     }
     add_path(source, host, path, spec);
@@ -452,8 +530,12 @@ static void add_canary(struct split *split, json_t *record)
     if (!kube_canary_is_covered(canary, split->source)) {
         return;
     }
-    split->canary = backend_name(canary, split->host, value_at(record, "path.backend"),
-                                 value_at(split->source->policy, "backend"));
+    const json_t *backend = value_at(record, "path.backend");
+    json_t *options = value_at(split->source->policy, "backend");
+    if (kube->live) {
+        options = backend_options(split->source, backend);
+    }
+    split->canary = backend_name(canary, split->host, backend, options);
     if (!text_is(split->stable, split->canary)) {
         split->fallback =
             kube_keep(kube, json_pack("{ss sb}", "backend", split->stable, "onConnectFailure", 0));
@@ -497,10 +579,9 @@ static json_t *find_canary(const struct source *source, json_t *host, const json
 static const char *add_target(struct source *source, json_t *host, const json_t *path,
                               const json_t *backend, json_t *spec)
 {
-    json_t *options = kube_is_foreign(source) ? ingress_foreign_options(source, backend)
-                                              : value_at(source->policy, "backend");
+    json_t *options = backend_options(source, backend);
     /* The solver of cert-manager speaks plain HTTP, whatever the application does. */
-    if (passes_tls(source, path) || ingress_is_challenge(path)) {
+    if ((passes_tls(source, path) && !kube_is_foreign(source)) || ingress_is_challenge(path)) {
         options = kube_keep(source->kube, json_object());
     }
     const char *name = backend_name(source, host, backend, options);
@@ -637,7 +718,8 @@ static void emit_slash_redirect(struct source *source, json_t *host, const json_
     size_t len = strlen(text) - 1;
     if (len == 0 || text[len] != '/' || text[len - 1] == '/' ||
         (kube_is_foreign(source) && source->controller != CONTROLLER_NGINX_INC) ||
-        (kube->live && kube_is_listed("Exact Prefix", text_at(path, "pathType"), "")) ||
+        (kube->live && !kube_is_foreign(source) &&
+         kube_is_listed("Exact Prefix", text_at(path, "pathType"), "")) ||
         value_at(kube_tenant(source, host), "regex") != NULL || passes_tls(source, path) ||
         ingress_is_solver(source, path) || strpbrk(text, "$*(") != NULL) {
         return;

@@ -54,7 +54,8 @@ bool ingress_passes_tls(struct source *source);
 
 #define NGINX_SETTINGS_KEY "nginx settings" /* a further class appends its name */
 
-void nginx_inherit(struct source *source); /* sets source->settings and source->inherited */
+void nginx_inherit(struct source *source);        /* sets source->settings and source->inherited */
+bool nginx_config_applies(struct source *source); /* whether it would inherit anything */
 const char *nginx_setting(const struct source *source, const char *key);
 bool nginx_setting_is_on(const struct source *source, const char *key, bool fallback);
 bool nginx_has_access_rule(const json_t *map);
@@ -194,14 +195,38 @@ json_t *ingress_join_host(struct source *source, const char *name);
 /* Moves a finished Route of a source to those listeners. */
 void ingress_apply_class(const struct source *source, json_t *spec);
 
+/* ---- ingress_dialect.c ---- */
+
+void ingress_choose_dialect(struct source *source); /* sets source->controller */
+/* The choice of --foreign-annotations, also without that flag. Unknown means ingress-nginx. */
+enum kube_controller ingress_live_dialect(const struct source *source);
+json_t *ingress_unread_with_flag(const struct source *source); /* a part of source->unread */
+
+/* ---- ingress_openshift.c ---- */
+
+/* Returns true, and reports what is lost, if only the Routes of the Ingress are to be served. */
+bool ingress_leave_to_routes(struct source *source);
+void ingress_read_openshift(struct source *source);
+
+/* ---- ingress_foreign_services.c ---- */
+
+/* The controller for which this annotation of a Service is translated, or unknown. */
+enum kube_controller ingress_protocol_reader(const char *name, const char *value);
+void ingress_accept_haproxy_protocols(struct source *source); /* marks them read on the Ingress */
+json_t *ingress_foreign_options(struct source *source, const json_t *backend);
+/* For a Service that gets plaintext: reports if the controller of the Ingress would use TLS. */
+void ingress_check_plaintext(struct source *source, const struct service_ref *service);
+
 /* ---- ingress_foreign.c, ingress_foreign_paths.c, ingress_alb.c ---- */
 
 void ingress_read_foreign(struct source *source); /* takes the place of nginx_read_policy */
-void ingress_apply_foreign_tls(const struct source *source,
-                               json_t *spec); /* after ingress_add_tls */
-json_t *ingress_foreign_options(const struct source *source, const json_t *backend);
-/* Sets the path, its type, its priority and its rewrite. path is NULL for the default backend. */
-void ingress_add_foreign_path(struct source *source, const json_t *host, const json_t *path,
+/* Follows ingress_add_tls. */
+void ingress_apply_foreign_tls(const struct source *source, json_t *host, json_t *spec);
+/*
+ * Sets the path, its type, its rewrite and, in an import, its priority. path is NULL for the
+ * default backend. Returns false if it is not known which requests the path matches.
+ */
+bool ingress_add_foreign_path(struct source *source, const json_t *host, const json_t *path,
                               json_t *spec);
 bool ingress_has_default_backend(const struct source *source, const char *host);
 void ingress_join_alb_group(struct source *source);

@@ -294,7 +294,7 @@ static void inherit_old_prefix(struct source *source)
     }
 }
 
-void nginx_inherit(struct source *source)
+static json_t *find_settings(struct source *source)
 {
     struct kube *kube = source->kube;
     json_t *settings = has_settings(kube) ? graph_any_fact(kube->graph, NGINX_SETTINGS_KEY) : NULL;
@@ -308,6 +308,19 @@ void nginx_inherit(struct source *source)
         json_t *own = graph_any_fact(kube->graph, key);
         settings = own != NULL ? own : settings;
     }
+    return settings;
+}
+
+bool nginx_config_applies(struct source *source)
+{
+    const json_t *settings = find_settings(source);
+    return json_object_size(settings) > (value_at(settings, "onlyClassNginx") != NULL ? 1U : 0U);
+}
+
+void nginx_inherit(struct source *source)
+{
+    struct kube *kube = source->kube;
+    json_t *settings = find_settings(source);
     if (source->unread == NULL) {
         source->unread = kube_keep(kube, json_object());
     }

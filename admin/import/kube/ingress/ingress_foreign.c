@@ -1,6 +1,7 @@
 /*
- * The defaults and annotations of Ingress controllers other than ingress-nginx. Only an import
- * meets them. Besides "route" and "backend", the policy gets these members:
+ * The defaults and annotations of Ingress controllers other than ingress-nginx. The live
+ * controller uses them with --foreign-annotations. Besides "route" and "backend", the policy gets
+ * these members:
  *
  *   noHttp, noHttps  the Ingress is not served with that scheme
  *   redirects        whether plain HTTP is redirected on a host with TLS, or "always"
@@ -208,6 +209,7 @@ static void read_haproxy(struct source *source)
     read_ssl_redirect(source, "haproxy-ingress.github.io/ssl-redirect");
     read_ssl_redirect(source, "haproxy.org/ssl-redirect");
     redirect_if(source, kube_flag(source, "haproxy.org/ssl-redirect", false));
+    ingress_accept_haproxy_protocols(source);
 }
 
 static void read_contour(struct source *source)
@@ -228,6 +230,10 @@ void ingress_read_foreign(struct source *source)
         [CONTROLLER_CONTOUR] = read_contour,
         [CONTROLLER_HAPROXY] = read_haproxy};
     enum kube_controller controller = source->controller;
+    if (controller == CONTROLLER_OPENSHIFT) {
+        ingress_read_openshift(source);
+        return;
+    }
     const struct profile *profile = &profiles[controller];
     json_t *route = kube_child(source->policy, "route");
     kube_set_text(route, "timeouts.server", profile->server_timeout);
@@ -251,12 +257,16 @@ void ingress_read_foreign(struct source *source)
     }
 }
 
-void ingress_apply_foreign_tls(const struct source *source, json_t *spec)
+void ingress_apply_foreign_tls(const struct source *source, json_t *host, json_t *spec)
 {
-    bool has_tls = value_at(spec, "hsts") != NULL;
+    bool has_tls =
+        value_at(kube_tenant(source, host), "tls") != NULL || value_at(host, "hasTls") != NULL;
     bool redirects = text_at_is(source->policy, "redirects", "always") ||
                      (has_tls && ingress_is_on(source, "redirects"));
+    /* Another Ingress can require client certificates for the whole host. */
+    redirects |= source->kube->live && ingress_requires_certificate(spec);
     (void)json_object_del(spec, "hsts");
+    kube_copy(spec, value_at(source->policy, "route"), "hsts");
     if (ingress_is_on(source, "noHttp")) {
         kube_set_text(spec, "tls.insecure", "Deny");
         /* Kong refuses such a request. The others look for another path. */
@@ -276,24 +286,4 @@ void ingress_apply_foreign_tls(const struct source *source, json_t *spec)
         kube_set(spec, "tls.redirectStatus",
                  redirects ? json_incref(value_at(source->policy, "redirectStatus")) : NULL);
     }
-}
-
-json_t *ingress_foreign_options(const struct source *source, const json_t *backend)
-{
-    struct service_ref service = ingress_service(source, backend);
-    json_t *options = kube_keep(source->kube, json_deep_copy(value_at(source->policy, "backend")));
-    const json_t *port = kube_service_port(source->kube, &service);
-    if (kube_contains(value_at(source->policy, "tlsServices"), service.name)) {
-        kube_set_text(options, "tls.verify", "Skip");
-    }
-    if (kube_contains(value_at(source->policy, "grpcServices"), service.name)) {
-        kube_set_text(options, "protocol", "Http2");
-    }
-    /* Traefik chooses TLS by the number or name of the port. */
-    if (source->controller == CONTROLLER_TRAEFIK &&
-        (kube_is_listed("443 https*", service.port, "") || text_at_is(port, "port", "443") ||
-         kube_is_listed("https*", text_at(port, "name"), ""))) {
-        kube_set_text(options, "tls.verify", "Full");
-    }
-    return options;
 }

@@ -4,8 +4,6 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
-#define WIDE_RULES "wide rules" /* the node of the Ingresses with a wildcard or without a host */
-
 /* One path of a rule. */
 struct entry {
     const struct source *source;
@@ -20,6 +18,16 @@ static bool compares_all_hosts(const struct source *source)
            source->controller == CONTROLLER_KONG;
 }
 
+/* The node of the Ingresses with a wildcard or without a host. No tenant may deny another's. */
+static const char *wide_rules_key(struct source *source)
+{
+    if (!source->kube->live) {
+        return "wide rules";
+    }
+    return kube_printf(source->kube, "wide rules %s/%s/%d", source->namespace_,
+                       ingress_effective_class(source), (int)source->controller);
+}
+
 void ingress_publish_foreign(struct source *source)
 {
     if (!compares_all_hosts(source)) {
@@ -30,7 +38,7 @@ void ingress_publish_foreign(struct source *source)
     KUBE_EACH(rule, rules)
     {
         if (*text_or(text_at(rule, "host"), "*") == '*') {
-            (void)graph_publish(source->kube->graph, WIDE_RULES);
+            (void)graph_publish(source->kube->graph, wide_rules_key(source));
         }
     }
 }
@@ -163,11 +171,12 @@ static const char *check_all(struct source *source, const json_t *host, bool com
 {
     struct kube *kube = source->kube;
     const char *found = NULL;
-    json_t *facts = compares_all_hosts(source) ? graph_facts(kube->graph, WIDE_RULES) : NULL;
+    json_t *facts =
+        compares_all_hosts(source) ? graph_facts(kube->graph, wide_rules_key(source)) : NULL;
     KUBE_EACH_MEMBER(id, fact, facts)
     {
         struct source other = kube_source(kube, id);
-        other.controller = source->controller; /* an import has one class */
+        other.controller = source->controller; /* they have the same class */
         if ((source->controller != CONTROLLER_ALB || ingress_shares_alb(source, &other)) &&
             check_ingress(source, &other, text_at(host, "name"), compares)) {
             found = other.name;

@@ -75,7 +75,7 @@ static void set_written_priority(struct source *source, const json_t *path, bool
 static bool drops_final_slash(struct source *source)
 {
     struct kube *kube = source->kube;
-    const json_t *class_ = kube_find(kube, "IngressClass", "", ingress_class_name(source));
+    const json_t *class_ = kube_find(kube, "IngressClass", "", ingress_effective_class(source));
     return source->controller == CONTROLLER_HAPROXY &&
            !kube_is_listed("haproxy-ingress.*", text_at(class_, "spec.controller"), "") &&
            strstr(kube_dump(kube, value_at(source->object, "metadata.annotations")),
@@ -126,7 +126,20 @@ static bool set_specific_path(struct source *source, const char *text, json_t *s
     }
 }
 
-void ingress_add_foreign_path(struct source *source, const json_t *host, const json_t *path,
+/* A denial of all paths would also hit the other namespaces of a live host. */
+static void set_unknown_path(const struct source *source, const char *text, json_t *spec)
+{
+    struct kube *kube = source->kube;
+    if (kube->live) {
+        const char *literal = kube_prefix(kube, text, strcspn(text, EXPRESSION_SPECIAL));
+        set_path(spec, "StringPrefix", kube_escape_path(kube, literal));
+    } else {
+        set_path(spec, "Regex", ".*");
+        kube_set(spec, "priority", json_integer(KUBE_PRIORITY_MAX));
+    }
+}
+
+bool ingress_add_foreign_path(struct source *source, const json_t *host, const json_t *path,
                               json_t *spec)
 {
     enum kube_controller controller = source->controller;
@@ -136,6 +149,12 @@ void ingress_add_foreign_path(struct source *source, const json_t *host, const j
     bool ignores_segments = controller == CONTROLLER_TRAEFIK ||
                             controller == CONTROLLER_NGINX_INC || controller == CONTROLLER_AZURE;
     bool known = true;
+    if (controller == CONTROLLER_OPENSHIFT) {
+        kube_set_text(spec, "pathType", "Prefix");
+        openshift_add_path(source->kube, text_or(text, "/"), spec);
+        kube_set_text(spec, "pathType", text_is(type, "Exact") ? type : "");
+        return true;
+    }
     if (controller == CONTROLLER_AZURE && text_is(type, "Exact") &&
         kube_is_listed("/*\\*", text, "")) {
         text = kube_prefix(source->kube, text, strlen(text) - 1);
@@ -150,9 +169,8 @@ void ingress_add_foreign_path(struct source *source, const json_t *host, const j
     if (!known) {
         kube_report(source, KUBE_BLOCK, path, "path %s with type %s cannot be translated for %s",
                     text, type, kube_controller_name(source));
-        set_path(spec, "Regex", ".*"); /* it may stand for any path */
-        kube_set(spec, "priority", json_integer(KUBE_PRIORITY_MAX));
-        return;
+        set_unknown_path(source, text, spec);
+        return false;
     }
     const char *own_type = text_at(spec, "pathType");
     const char *prefix = text_at(source->policy, "newPrefix");
@@ -162,9 +180,10 @@ void ingress_add_foreign_path(struct source *source, const json_t *host, const j
                       prefix);
     }
     ingress_strip_prefix(source, path, spec);
-    if (path == NULL ||
+    /* On a live host, a priority would also override the paths of other tenants and dialects. */
+    if (path == NULL || source->kube->live ||
         (json_object_size(value_at(host, "ranks")) == 1 && source->kube->source_count == 1)) {
-        return;
+        return true;
     }
     if (controller == CONTROLLER_ALB) {
         set_written_priority(source, path, is_specific, spec);
@@ -177,10 +196,14 @@ void ingress_add_foreign_path(struct source *source, const json_t *host, const j
         json_int_t extra = text_is(own_type, "Exact") ? 0 : TRAEFIK_PREFIX_EXTRA;
         kube_set(spec, "priority", json_integer((json_int_t)strlen(text) + extra));
     }
+    return true;
 }
 
 bool ingress_has_default_backend(const struct source *source, const char *host)
 {
+    if (source->controller == CONTROLLER_OPENSHIFT) {
+        return !text_is(host, "*");
+    }
     enum kube_controller without = text_is(host, "*") ? CONTROLLER_NGINX_INC : CONTROLLER_CONTOUR;
     return source->controller != without && source->controller != CONTROLLER_ISTIO;
 }

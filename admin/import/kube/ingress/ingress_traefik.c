@@ -149,18 +149,22 @@ static bool read_middleware(struct source *source, const struct source *object, 
 }
 
 /* Returns the id of the only Middleware that NAMESPACE-NAME@kubernetescrd can mean, or NULL. */
-static const char *find_middleware(struct kube *kube, const char *reference)
+static const char *find_middleware(const struct source *source, const char *reference)
 {
+    struct kube *kube = source->kube;
     const char *end = strchrnul(reference, '@');
     const char *found = NULL;
     size_t count = 0;
+    /* The namespace a must not be able to supply a-b-c to the namespace a-b. */
+    const char *own = after(reference, kube_printf(kube, "%s-", source->namespace_));
     for (const char *at = reference; at < end && end - reference <= 2L * NAME_LONG_MAX_BYTES;
          at++) {
-        const char *id = *at != '-'
-                             ? NULL
-                             : kube_printf(kube, "Middleware/%.*s/%.*s", (int)(at - reference),
-                                           reference, (int)(end - at - 1), at + 1);
-        if (id != NULL && kube_object(kube, id) != NULL) {
+        if (*at != '-' || (kube->live && own != NULL && at + 1 != own)) {
+            continue;
+        }
+        const char *id = kube_printf(kube, "Middleware/%.*s/%.*s", (int)(at - reference), reference,
+                                     (int)(end - at - 1), at + 1);
+        if (kube_object(kube, id) != NULL) {
             found = id;
             count++;
         }
@@ -176,15 +180,23 @@ void ingress_read_middlewares(struct source *source)
     json_t *seen = kube_keep(kube, json_object());
     KUBE_EACH(name, names)
     {
-        const char *id = find_middleware(kube, text_of(name));
+        const char *id = find_middleware(source, text_of(name));
         if (id == NULL) {
-            kube_report(source, KUBE_BLOCK, value, MIDDLEWARES ": %s is not in the input",
-                        text_of(name));
+            kube_report(source, KUBE_BLOCK, value, MIDDLEWARES ": %s %s", text_of(name),
+                        kube->live ? "is missing or ambiguous" : "is not in the input");
             continue;
         }
         struct source object = kube_source(kube, id);
-        (void)kube_publish(kube, "users of %s", id);
-        if (!read_middleware(source, &object, seen)) {
+        if (!kube->live) {
+            (void)kube_publish(kube, "users of %s", id);
+        }
+        if (kube->live && !text_is(object.namespace_, source->namespace_) &&
+            (value_at(object.object, "spec.headers") != NULL ||
+             value_at(object.object, "spec.basicAuth") != NULL)) {
+            kube_report(source, KUBE_BLOCK, value,
+                        MIDDLEWARES ": %s may hold credentials, so it must be in this namespace",
+                        text_of(name));
+        } else if (!read_middleware(source, &object, seen)) {
             kube_report(source, KUBE_BLOCK, value,
                         MIDDLEWARES ": %s has a type, option or Secret that cannot be translated, "
                                     "or repeats a type",
@@ -197,7 +209,7 @@ void ingress_read_middlewares(struct source *source)
 void ingress_middleware_task(struct kube *kube, const char *id)
 {
     struct source source = kube_source(kube, id);
-    if (graph_count(kube->graph, kube_printf(kube, "users of %s", id)) == 0) {
+    if (!kube->live && graph_count(kube->graph, kube_printf(kube, "users of %s", id)) == 0) {
         kube_report(&source, KUBE_ERROR, NULL,
                     "this kind is translated only for the Ingresses that name it, and none does; "
                     "if no entry point uses it, remove it from the input");
