@@ -32,7 +32,7 @@ API_HOST = "10.244.0.1"
 ADMIN_TOKEN = "lab-admin"
 GATEWAY = "gateway.networking.k8s.io/v1"
 RBAC = "rbac.authorization.k8s.io/v1"
-CUSTOM = {"Route": "route.openshift.io/v1", **dict.fromkeys(
+CUSTOM = {"Route": "route.openshift.io/v1", "Middleware": "traefik.io/v1alpha1", **dict.fromkeys(
     ("GatewayClass Gateway ListenerSet HTTPRoute GRPCRoute TLSRoute TCPRoute UDPRoute ReferenceGrant "
      "BackendTLSPolicy").split(), GATEWAY)}
 OWN_CRDS = {item["spec"]["names"]["kind"]: item for item in (
@@ -75,16 +75,17 @@ def plural(kind):
     return name + "es" if name.endswith("s") else name[:-1] + "ies" if name.endswith("cy") else name + "s"
 
 
-def crd(kind, version="v1"):
+def crd(kind, version=None):
     """A definition that accepts any content. Unlike the upstream ones, it fills in no defaults."""
-    group = CUSTOM[kind].partition("/")[0]
+    group, _, usual = CUSTOM[kind].partition("/")
     return {
         "kind": "CustomResourceDefinition",
         "metadata": {"name": f"{plural(kind)}.{group}",
                      "annotations": {"api-approved.kubernetes.io": "unapproved, for tests"}},
         "spec": {"group": group, "names": {"kind": kind, "plural": plural(kind)},
                  "scope": "Cluster" if kind in CLUSTER_WIDE else "Namespaced",
-                 "versions": [{"name": version, "served": True, "storage": True, "subresources": {"status": {}},
+                 "versions": [{"name": version or usual, "served": True, "storage": True,
+                               "subresources": {"status": {}},
                                "schema": {"openAPIV3Schema": {"type": "object",
                                                               "x-kubernetes-preserve-unknown-fields": True}}}]},
     }
