@@ -163,7 +163,8 @@ def test_the_request_that_wakes_a_service_is_served(site, pods, kind, drops):
         if drops:
             drop_packets(stack, address)
         response = pool.submit(until, lambda: (found := site.reaches("idle.test/")) != 404 and found, "a response", 90)
-        until(lambda: is_connecting(address) if drops else api.metric("skein_backend_queue_length"), "the request waits", 60)
+        until(lambda: is_connecting(address) if drops else api.metric("skein_backend_queue_length"),
+              "the request waits", 60)
         annotate(site, {IDLED: None, UNIDLED: NOW})
         assert wait_backend().get("healthCheck") != {"type": "None"}
         site.apply(endpoint_slice(site.ns, "idle", pods[1]))
