@@ -108,11 +108,14 @@ def test_without_the_flag_annotations_are_reported_and_access_rules_deny(site, p
         annotated_service(site, "scheme", pods[1], {SCHEME: "https", "prometheus.io/scrape": "true"})
         annotated_service(site, "listed", pods[1], {"haproxy.org/allow-list": OFFICE})
         annotated_service(site, "port", pods[1], {}, port=443)
-        scheme, listed = web(site, "scheme", to="scheme"), web(site, "listed", to="listed")
+        scheme, shared = web(site, "scheme", to="scheme"), web(site, "shared", to="listed")
+        listed = web(site, "listed", {"haproxy.org/timeout-server": "5s"}, to="listed")
         port = web(site, "port", to="port", class_name="traefik", port=443)
         web(site, "nginx", to="listed", class_name="nginx")
         site.expect({**{f"n{number}.test/": "p0" for number in range(len(items))},
-                     "scheme.test/": "p1", "port.test/": "p1", "listed.test/": 403, "nginx.test/": "p1"})
+                     "scheme.test/": "p1", "port.test/": "p1", "listed.test/": 403, "nginx.test/": "p1",
+                     "shared.test/": "p1"})
+        assert "is ignored" in one_event(site, shared, "haproxy.org/allow-list of Service listed")
         for name, item in items.items():
             assert (FLAG in one_event(site, item, name)) == (name in helps), name
         assert FLAG in one_event(site, scheme, f"{SCHEME} of Service scheme")

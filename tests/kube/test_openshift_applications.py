@@ -91,6 +91,8 @@ def test_an_openshift_class_decides_before_a_route_exists(site):
              {"http": {"paths": [{**paths[0], "path": "/b"}]}}]
     site.kube.patch("Ingress", "new", site.ns, {"spec": {"rules": rules}})
     classless(site, "exact", path_type="Exact")
+    office = {"nginx.ingress.kubernetes.io/whitelist-source-range": "127.0.0.0/8"}
+    convert(site, classless(site, "listed", annotations=office), "p1")
     guarded = classless(site, "guarded")
     convert(site, guarded, "p0")
     site.apply(policy(site.ns, "office", "Ingress/guarded", route={"allowFrom": ["192.0.2.0/24"]}),
@@ -101,7 +103,8 @@ def test_an_openshift_class_decides_before_a_route_exists(site):
     site.tier.controller.stop()
     site.apply(OPENSHIFT)
     site.tier.controller.start().wait_synced()
-    site.expect({"new.tls.test/": 404, "exact.tls.test/": "p0", "own.test/": "p1", "guarded.tls.test/": 403})
+    site.expect({"new.tls.test/": 404, "exact.tls.test/": "p0", "own.test/": "p1", "guarded.tls.test/": 403,
+                 "listed.tls.test/": "p0"})
     wait_addresses(site, item)
     for text in ("path /a of host new.tls.test", "path /b of host *", "default backend"):
         until(lambda text=text: text in " ".join(events(site, item)), f"an Event names {text}", 60)

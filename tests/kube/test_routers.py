@@ -147,7 +147,6 @@ def test_a_tenant_cannot_take_the_routers_name(kube, ns, make_ns, pods, objects,
     objects.expect((objects.apply(route(ns, "second", "second.test")), {"default": None}))
 
 
-@pytest.mark.timing
 def test_the_entries_of_the_latest_release_are_adopted(kube, ns, pods, objects, release):
     skein = release("--address=lb.test")
     kept, dropped = (objects.apply(route(ns, name, f"{name}.test", labels={name: "yes"})) for name in ("kept", "gone"))

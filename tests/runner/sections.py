@@ -28,7 +28,8 @@ def builds(mode):
     """The command of each build. It runs before the first section that needs it."""
     commands = {preset: f"build {preset}" for preset in ("release", "asan", "no-http3", "fuzz", "cov")}
     commands |= {version: f"build_release {version}" for version in releases.COMMITS}
-    commands[releases.SECOND] += " skeind skeinctl skein-kube"
+    for version in (releases.SECOND, *([] if mode == "merge" else [releases.LATEST])):
+        commands[version] += " skeind skeinctl skein-kube"
     commands |= {"quick": "build quick skeind skeinctl", "tsan": "build tsan skeind skeinctl proxy_driver disk_faults",
                  "headers": "build clang proto", "cov-sample": "$python tests/cov/sample.py"}
     return commands | {

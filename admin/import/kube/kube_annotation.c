@@ -199,8 +199,8 @@ void kube_skip_annotations(struct source *source, const char *patterns, const ch
 /* OpenShift copies all annotations of an Ingress to its Routes, also those of an HTTP-01 solver. */
 static bool has_no_effect(const struct source *source, const char *name, const char *value)
 {
-    if (among(name, NGINX "whitelist-source-range " NGINX "allowlist-source-range")) {
-        return text_is(value, "0.0.0.0/0,::/0");
+    if (kube_is_open_allow_list(name, value)) {
+        return true;
     }
     return source->controller == CONTROLLER_OPENSHIFT &&
            kube_is_listed("route.openshift.io/termination route.openshift.io/reconcile-labels "
@@ -283,7 +283,10 @@ static void report_live_service(struct source *source, const char *service, cons
     if (!is_worth_an_event(source, name, value)) {
         return;
     }
-    if (!was_served_by_nginx(source) && must_deny(source, name, value)) {
+    /* A Service may also have Ingresses of other controllers, whose rules are not for this one. */
+    enum kube_controller dialect = ingress_live_dialect(source);
+    if (dialect != CONTROLLER_UNKNOWN && kube_annotation_owner(name) == dialect &&
+        must_deny(source, name, value)) {
         kube_report(source, KUBE_BLOCK, NULL, "%s of Service %s cannot be translated", name,
                     service);
     } else {

@@ -168,6 +168,11 @@ static enum kube_controller find_controller(const char *text, bool is_class)
     return CONTROLLER_UNKNOWN;
 }
 
+enum kube_controller kube_annotation_owner(const char *name)
+{
+    return find_controller(name, false);
+}
+
 bool kube_is_foreign_annotation(const char *name)
 {
     return (find_controller(name, false) >= CONTROLLER_NGINX_INC ||
@@ -249,6 +254,12 @@ bool kube_is_access_annotation(const char *name, const char *value)
     }
     return !text_is(value, "false") && !text_is(value, "off") &&
            kube_is_listed(access_rules, name, "");
+}
+
+bool kube_is_open_allow_list(const char *name, const char *value)
+{
+    return among(name, NGINX "whitelist-source-range " NGINX "allowlist-source-range") &&
+           text_is(value, "0.0.0.0/0,::/0");
 }
 
 /* Whether the controller of the source may have read an annotation with that owner. */

@@ -275,9 +275,12 @@ void kube_find_controller(struct source *source, const char *class_name);
 const char *kube_controller_name(const struct source *source);
 /* Whether the live model keeps this annotation of a Service. */
 bool kube_reads_service_annotation(const char *name);
+enum kube_controller kube_annotation_owner(const char *name);
 /* Whether it is an annotation of an Ingress controller other than ingress-nginx. */
 bool kube_is_foreign_annotation(const char *name);
 bool kube_is_access_annotation(const char *name, const char *value);
+/* cert-manager gives its solvers an allow list of all addresses. */
+bool kube_is_open_allow_list(const char *name, const char *value);
 /* Whether it is an annotation of ingress-nginx that has an effect, but none on access. */
 bool kube_is_dispensable(const char *name);
 /* NULL if an annotation that is not translated may have an effect. Otherwise the end of a note. */

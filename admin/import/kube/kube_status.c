@@ -7,6 +7,7 @@
  *   wonOn, lostOn  the parents on which it has, or has lost, a host
  *   routes     ids of an Ingress's Routes -> whether Skein already serves their host
  *   lost       ids of refused Routes -> whether they lost a claim in Skein
+ *   leftToRoutes  OpenShift's Routes take the place of an Ingress
  *   addresses  an Ingress's own addresses        lostListeners  name -> why it lost its hostname
  *
  * A route's faults "Closed" and "Ignored" come from its Policies, and give the condition Degraded.
@@ -177,6 +178,10 @@ static void ingress_status(const struct report *report, json_t *status)
     }
     const json_t *old = value_at(report->old, "loadBalancer.ingress");
     bool ours = value_at(report->facts, "ours") != NULL;
+    bool is_left = value_at(report->facts, "leftToRoutes") != NULL;
+    if (is_left && value_at(json_array_get(entries, 0), "ip") == NULL) {
+        return; /* OpenShift itself copies host names from the Routes */
+    }
     if (ours && json_array_size(entries) > 0) {
         memo->addresses = kube_hash(entries);
     }
@@ -185,7 +190,7 @@ static void ingress_status(const struct report *report, json_t *status)
                     value_at(report->facts, "faults.Closed") == NULL &&
                     (find_problem(report, "HostAlreadyClaimed") != NULL ||
                      find_problem(report, "NotServed") != NULL);
-    bool shown = ours && !rejected && !has_lost_all_routes(report);
+    bool shown = ours && !is_left && !rejected && !has_lost_all_routes(report);
     /* The watch may deliver our own write late, so only the removal of the addresses ends this. */
     memo->served = ours || (memo->served && (equal || !memo->had_addresses));
     memo->had_addresses = equal;

@@ -225,7 +225,14 @@ json_t *ingress_join_host(struct source *source, const char *name)
 
 void ingress_apply_class(const struct source *source, json_t *spec)
 {
-    kube_set(spec, "listeners", json_incref(value_at(source->fact, "class.listeners")));
+    json_t *own = value_at(source->fact, "class.listeners");
+    const json_t *schemes = value_at(spec, "listeners");
+    if (own != NULL && json_array_size(schemes) == 1) { /* the class has Http, and then Https */
+        kube_set(spec, "listeners",
+                 json_pack("[O]", json_array_get(own, kube_contains(schemes, "https"))));
+    } else {
+        kube_set(spec, "listeners", json_incref(own));
+    }
     if (value_at(source->fact, "class.mapsPorts") != NULL &&
         text_at_is(spec, "tls.insecure", "Redirect")) {
         kube_set(spec, "tls.redirectPort", json_integer(HTTPS_PORT));

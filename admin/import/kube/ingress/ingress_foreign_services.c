@@ -106,10 +106,7 @@ json_t *ingress_foreign_options(struct source *source, const json_t *backend)
             openshift_backend_tls(source, service.name, text_at(source->policy, "destinationCa")));
     }
     if (source->controller == CONTROLLER_TRAEFIK && implies_tls(source->kube, &service)) {
-        kube_set_text(options, "tls.verify", "Full");
-        if (source->kube->live) { /* without the server name, an import denies the path */
-            add_tls(source, &service, options);
-        }
+        add_tls(source, &service, options);
     }
     apply_protocol_rules(source, &service, options);
     return options;

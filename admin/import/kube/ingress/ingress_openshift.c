@@ -5,8 +5,6 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
-#include "admin/import/kube/gateway/gateway.h"
-
 #define ROUTE "route.openshift.io/"
 
 static bool is_converted(const json_t *rule, const json_t *path)
@@ -64,21 +62,17 @@ static void report_unconverted(struct source *source)
     }
 }
 
-/*
- * An earlier process may have written our addresses. An Ingress with an empty set of "routes" loses
- * them. OpenShift itself copies host names from the Routes, so those must stay.
- */
-static void withdraw_addresses(const struct source *source)
+/* A Route would be denied for an annotation that the Ingress can enforce. */
+static bool has_nginx_access_rule(const struct source *source)
 {
-    json_t *fact = kube_status_fact(source);
-    const json_t *addresses = value_at(fact, "addresses");
-    if (addresses == NULL) {
-        addresses = graph_value(source->kube->graph, "addresses");
+    KUBE_EACH_MEMBER(name, value, value_at(source->object, "metadata.annotations"))
+    {
+        if (after(name, NGINX) != NULL && kube_is_access_annotation(name, text_of(value)) &&
+            !kube_is_open_allow_list(name, text_of(value))) {
+            return true;
+        }
     }
-    if (gateway_is_ip(text_of(json_array_get(addresses, 0)))) {
-        kube_set(fact, "ours", json_true());
-        (void)kube_child(fact, "routes");
-    }
+    return false;
 }
 
 bool ingress_leave_to_routes(struct source *source)
@@ -86,14 +80,16 @@ bool ingress_leave_to_routes(struct source *source)
     if (!becomes_routes(source)) {
         return false;
     }
-    if (json_array_size(kube_find_policies(source, "")) > 0 || nginx_config_applies(source)) {
+    if (json_array_size(kube_find_policies(source, "")) > 0 || nginx_config_applies(source) ||
+        has_nginx_access_rule(source)) {
         kube_report(source, KUBE_NOTE, NULL,
                     "served instead of the Routes that OpenShift makes of it, because they lack "
-                    "its Policies or ConfigMap; give the Ingress a class of Skein");
+                    "its Policies, ConfigMap or access rules; give the Ingress a class of Skein");
         return false;
     }
     report_unconverted(source);
-    withdraw_addresses(source);
+    kube_set(kube_status_fact(source), "ours", json_true()); /* its addresses may still be ours */
+    kube_set(kube_status_fact(source), "leftToRoutes", json_true());
     return true;
 }
 
