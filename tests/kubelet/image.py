@@ -10,7 +10,7 @@ import subprocess
 TOP = pathlib.Path(__file__).resolve().parents[2]
 CONTAINERFILE = TOP / "deploy/container/Containerfile"
 CACHE = TOP / "build/kubelet"
-PACKAGES = ("buildah", "containerd", "runc", "containernetworking-plugins", "busybox-static")
+PACKAGES = ("buildah", "containerd", "runc", "containernetworking-plugins", "busybox-static", "iptables")
 SKEIN, BUSYBOX = "localhost/skein", "localhost/busybox:1"
 
 
@@ -31,6 +31,8 @@ def _unpack(folder, packages):
     for package in folder.glob("*.deb"):
         subprocess.run(["dpkg-deb", "--extract", package, folder], check=True)
         package.unlink()
+    for program in folder.glob("usr/sbin/ip*tables-nft*"):  # as update-alternatives would
+        program.with_name(program.name.replace("-nft", "")).symlink_to(program.name)
 
 
 def tools(packages=PACKAGES):

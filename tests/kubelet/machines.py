@@ -91,7 +91,7 @@ class Machine:
         assert result.returncode == 0, result.stderr
         return result.stdout
 
-    def start(self, archives):
+    def start(self, archives, proxy_mode):
         def spawn(name, *args):
             self.cluster.spawn(f"{self.name}-{name}", *self.enter, lab.program(name), *args)
 
@@ -102,8 +102,8 @@ class Machine:
         self.run("ctr", "-n", "k8s.io", "images", "tag", f"{image.SKEIN}:1", f"{image.SKEIN}:2")
         kubeconfig = f"--kubeconfig={self.cluster.kubeconfig}"
         spawn("kubelet", kubeconfig, "--config", self.folder / "kubelet.json", "--node-ip", self.address)
-        spawn("kube-proxy", kubeconfig, "--proxy-mode=nftables", "--cluster-cidr=10.246.0.0/16", "--oom-score-adj=0",
-              "--conntrack-max-per-core=0", "--conntrack-tcp-timeout-established=0",
+        spawn("kube-proxy", kubeconfig, f"--proxy-mode={proxy_mode}", "--cluster-cidr=10.246.0.0/16",
+              "--oom-score-adj=0", "--conntrack-max-per-core=0", "--conntrack-tcp-timeout-established=0",
               "--conntrack-tcp-timeout-close-wait=0")
 
 
@@ -112,13 +112,11 @@ class Cluster:
 
     def __init__(self, folder, archives, size=2):
         assert not protection.problems(), protection.problems()
-        self.folder, self.processes = pathlib.Path(folder), {}
+        self.folder, self.archives, self.machines, self.processes = pathlib.Path(folder), archives, [], {}
         ip("link set lo up", "link add machines address 02:00:00:00:00:01 type bridge",
            f"address add {GATEWAY}/24 dev machines", "link set machines up")
         pathlib.Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
-        self.machines = [Machine(self, number) for number in range(size)]
-        (self.folder / "hosts").write_text(
-            "127.0.0.1 localhost\n" + "".join(f"{machine.address} {machine.name}\n" for machine in self.machines))
+        (self.folder / "hosts").write_text("127.0.0.1 localhost\n")
         subprocess.run(["mount", "-n", "--bind", self.folder / "hosts", "/etc/hosts"], check=True)
         self.kube = kube = lab.Kube(self.folder)
         kube.leaf = kube.pki.leaf(lab.API_HOST, API_SERVICE, label="api-service")
@@ -128,11 +126,18 @@ class Cluster:
         self.spawn("manager", lab.program("kube-controller-manager"), *common, f"--root-ca-file={kube.ca}",
                    f"--service-account-private-key-file={kube.leaf.key}",
                    f"--flex-volume-plugin-dir={self.folder}/plugins")
-        for machine in self.machines:
-            machine.start(archives)
         threading.Thread(target=self._serve_names, daemon=True).start()
+        self.add_machines(size)
+
+    def add_machines(self, count, proxy_mode="nftables"):
+        for _ in range(count):
+            machine = Machine(self, len(self.machines))
+            self.machines.append(machine)
+            with open(self.folder / "hosts", "a") as hosts:
+                hosts.write(f"{machine.address} {machine.name}\n")
+            machine.start(self.archives, proxy_mode)
         for machine in self.machines:
-            self.wait(lambda: not kube.get("Node", machine.name)["spec"].get("taints"), f"{machine.name} is ready")
+            self.wait(lambda: not self.kube.get("Node", machine.name)["spec"].get("taints"), f"{machine.name} is ready")
 
     def spawn(self, name, *command):
         self.processes[name] = lab._spawn(self.folder / f"{name}.log", *command)

@@ -20,8 +20,11 @@ import lab  # noqa: E402
 import machines  # noqa: E402
 import protection  # noqa: E402
 import scenarios  # noqa: E402
+import shared_address  # noqa: E402
 
-SCENARIOS = ("load_balancer", "host_network")
+# In this order, because the last one adds a machine.
+SCENARIOS = {"load_balancer": scenarios.load_balancer, "host_network": scenarios.host_network,
+             "shared_address": shared_address.run}
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl",
             "helm")
 
@@ -42,8 +45,8 @@ def run_inside(folder, names):
     """], check=True)
     cluster = machines.Cluster(folder, sorted(folder.glob("*.tar")))
     try:
-        for name in names:
-            getattr(scenarios, name)(cluster)
+        for name in sorted(names, key=list(SCENARIOS).index):
+            SCENARIOS[name](cluster)
             print(f"== {name} passed", flush=True)
     except Exception:
         print_pods(cluster)
@@ -52,7 +55,7 @@ def run_inside(folder, names):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--scenario", choices=SCENARIOS, nargs="+", default=SCENARIOS)
+    parser.add_argument("--scenario", choices=SCENARIOS, nargs="+", default=list(SCENARIOS))
     parser.add_argument("--image", type=Path, help="reuse this archive; each build writes build/kubelet/image.tar")
     parser.add_argument("--programs", type=Path, help="put the programs of this build folder into the image")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)

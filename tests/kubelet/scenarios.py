@@ -63,10 +63,12 @@ class Release:
                 assert "deletionTimestamp" not in pod["metadata"]
                 assert [item["ready"] for item in pod["status"].get("containerStatuses", [])] == [True], pod["status"]
             members = json.loads(self.kubectl("exec", "service/skein-admin", "--", "skeinctl", "cluster", "-o", "json"))
-            return [item["state"] for item in members["members"]] == ["alive"] * count and pods
+            # A pod with an emptyDir is a new member, and its predecessor is still listed.
+            states = [item["state"] for item in members["members"] if item["state"] != "left"]
+            return states == ["alive"] * count and pods
 
         pods = self.cluster.wait(check, f"{count} nodes are ready", 180 + 90 * count)
-        assert sum(pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods) == restarts
+        assert restarts in (None, sum(pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods))
         return pods
 
     def wait_served(self, addresses, host=HOST):
