@@ -52,7 +52,7 @@ static bool needs_restart(const struct node *node, const struct settings *edited
         moves_tcp =
             moves_tcp || addr_compare(&resolved->tcp[i], &node->control.resolved->tcp[i]) != 0;
     }
-    return getpid() == 1 || node->control.phase != NODE_SERVING ||
+    return upgrade_would_end_container() || node->control.phase != NODE_SERVING ||
            strcmp(edited->data_dir, node->control.settings->data_dir) != 0 ||
            strcmp(edited->cluster_key_file, node->control.settings->cluster_key_file) != 0 ||
            (moves_heartbeats && has_any(node, "VirtualAddress")) ||

@@ -19,6 +19,7 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -313,11 +314,17 @@ static int launch(struct upgrade *upgrade, struct err_info *err)
     return upgrade->launcher_fd >= 0 ? RC_OK : RC_IO;
 }
 
+/* In a pod that shares its PID namespace, a container's first process has no visible parent. */
+bool upgrade_would_end_container(void)
+{
+    return getpid() == 1 || (getppid() == 0 && getenv("KUBERNETES_SERVICE_HOST") != NULL);
+}
+
 static void start_successor(struct node *node)
 {
     struct upgrade *upgrade = &node->upgrade;
     struct err_info err = {0};
-    if (getpid() == 1) {
+    if (upgrade_would_end_container()) {
         fail(node, "the exit of PID 1 would end the container; replace the container instead");
     } else if (launch(upgrade, &err) != RC_OK) {
         fail(node, err.text);

@@ -97,6 +97,9 @@ void upgrade_cancel(struct node *node);
 /* True while another process may use the data folder. */
 bool upgrade_shares_folder(const struct node *node);
 
+/* True if this process is the first of a container, which ends with it. */
+bool upgrade_would_end_container(void);
+
 /* True if a listener of this process keeps a new process from using the address. */
 bool upgrade_overlaps(const struct node *node, const struct addr *wanted);
 

@@ -226,6 +226,22 @@ def test_stop_cancels_an_upgrade_that_hangs(stack, tmp_path):
     assert hanging.exits()
 
 
+def test_the_first_process_of_a_pod_with_a_shared_pid_namespace_refuses(stack, tmp_path):
+    """The shell stays outside the namespace, so its second child is not PID 1 and has no visible parent."""
+    node = Cluster(tmp_path, 1)[0]
+    script = 'sleep 600 & init=$!; "$@" & echo "first=$!"; read -r line; kill -KILL $init; wait'
+    unshare = ["unshare", "--pid", *(["--map-root-user"] if os.geteuid() else [])]
+    with open(node.log_path, "wb") as log:
+        shell = subprocess.Popen([*unshare, "sh", "-c", script, "sh", SKEIND, *node.arguments()],
+                                 stdin=subprocess.PIPE, stdout=log, stderr=log,
+                                 env={**node.environment(), "KUBERNETES_SERVICE_HOST": "192.0.2.1"})
+    stack.callback(shell.communicate)
+    node.api.wait_ready()
+    os.kill(int(re.search(r"first=(\d+)", node.log())[1]), signal.SIGUSR2)
+    until(lambda: "would end the container" in node.log(), "the upgrade is refused")
+    assert node.api.is_ready()
+
+
 def test_start_down_keeps_an_endpoint_that_is_up(stack, tmp_path):
     node = make_cluster(stack, tmp_path, 1)[0].start().wait_ready()
     processes = follow(stack, node.data)
