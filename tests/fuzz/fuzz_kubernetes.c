@@ -52,7 +52,7 @@ static void on_services(void *arg, json_t *wanted)
         json_decref(service_updated(stored, own, NULL));
         json_decref(slice_new(services->options, stored, own, "IPv4"));
     }
-    json_decref(slices_endpoints(services->slices.of_nodes, "IPv4"));
+    json_decref(slices_endpoints(services->slices.of_nodes, "nodes", "IPv4"));
 }
 
 /* The controller takes the kind from the path that it watches, so it knows no others. */
@@ -88,7 +88,33 @@ static bool has_deep_host(json_t *value, const char *key)
     return found;
 }
 
-static void run_controller(const json_t *objects, const char *nodes_service)
+/* Objects of the kind Member, and VirtualAddresses, also stand for the responses of a node. */
+static void publish_addresses(struct kube *kube, const struct kube_options *model,
+                              const json_t *objects)
+{
+    struct options *options = mem_new(sizeof(*options));
+    options->model = *model;
+    struct addresses addresses = {.options = options,
+                                  .namespace_ = "skein",
+                                  .virtual_ = json_array(),
+                                  .members = json_array(),
+                                  .changed = true};
+    for (size_t i = 0; i < json_array_size(objects); i++) {
+        json_t *object = json_array_get(objects, i);
+        if (text_at_is(object, "kind", "Service")) {
+            addresses_see_service(&addresses, &addresses.services, object, true);
+        } else if (text_at_is(object, "kind", "VirtualAddress")) {
+            (void)json_array_append(addresses.virtual_, object);
+        } else if (text_at_is(object, "kind", "Member")) {
+            (void)json_array_append(addresses.members, object);
+        }
+    }
+    addresses_publish(&addresses, kube, 0);
+    addresses_deinit(&addresses);
+    mem_free(options);
+}
+
+static void run_controller(const json_t *objects, const char *nodes_service, bool is_named)
 {
     struct results results = {.groups = json_object(), .statuses = json_array()};
     const struct kube_sink sink = {.arg = &results,
@@ -97,6 +123,9 @@ static void run_controller(const json_t *objects, const char *nodes_service)
                                    .event = on_event,
                                    .services = on_services};
     const struct kube_options options = {.router_name = "default",
+                                         .controller_id = "skein.controller",
+                                         .is_named = is_named,
+                                         .foreign_annotations = is_named,
                                          .nodes_service = nodes_service,
                                          .first_target = 20000,
                                          .last_target = 20002,
@@ -117,6 +146,7 @@ static void run_controller(const json_t *objects, const char *nodes_service)
         }
     }
     services_publish(&results.services, kube, 0);
+    publish_addresses(kube, &options, objects);
     kube_model_update(kube, &sink);
     for (size_t i = 0; i < json_array_size(results.statuses); i++) {
         const char *id = json_string_value(json_array_get(results.statuses, i));
@@ -169,9 +199,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     if (!has_deep_host(objects, "")) {
         run_import((const char *)data, size);
-        run_controller(objects, NULL);
+        bool is_named = memmem(data, size, "/default", strlen("/default")) != NULL;
+        run_controller(objects, NULL, is_named);
         if (memmem(data, size, "Gateway", strlen("Gateway")) != NULL) {
-            run_controller(objects, "skein/nodes");
+            run_controller(objects, "skein/nodes", is_named);
         }
     }
     json_decref(objects);

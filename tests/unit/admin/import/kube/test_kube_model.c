@@ -55,6 +55,12 @@ static const char *const samples[] = {
     POLICY("s", "Service, name: web", "backend: {misspelled: 1}"),
     OBJECT("StoredShard", "", "all", "spec: {}"),
     OBJECT("StoredShard", "", "s", "spec: {domain: test, namespaceSelector: team=b}"),
+    OBJECT("StoredShard", "", "all", "spec: {routeSelector: '!class.skein.dev/skein'}"),
+    "{kind: StoredShard, metadata: {name: own, annotations: {skein.dev/router-name: own,"
+    " skein.dev/addresses: own.test}}, spec: {mode: Refuse, nodeSelector: a}}",
+    OBJECT("VirtualAddress", "", "front", "spec: {address: 192.0.2.10/24}"),
+    OBJECT("IngressClass", "", "skein", "spec: {controller: skein.dev/ingress/other}"),
+    OBJECT("GatewayClass", "", "skein", "spec: {controllerName: skein.dev/gateway/default}"),
     OBJECT("Shard", "", "s", "spec: {owners: 2}"),
     OBJECT("NamespaceLimits", "", "a", "spec: {cacheBytes: 1}"),
     OBJECT("AddressList", "", "office", "spec: {networks: [192.0.2.0/24]}"),
