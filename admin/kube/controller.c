@@ -121,11 +121,13 @@ static void translate(struct controller *self)
     services_publish(&self->services, self->model, time_mono_ms());
     addresses_publish(&self->addresses, self->model, time_mono_ms());
     kube_model_set_always_signed(self->model, lease_was_always_signing(&self->lease));
+    kube_model_set_knows_shards(self->model,
+                                (self->ledger.inputs.listed & sources_kind_bit("Shard")) != 0);
     kube_model_set_unreadable(self->model, self->ledger.inputs.held_namespaces);
     kube_set_oldest_version(self->model, self->ledger.oldest_version);
     tier_publish_holdings(&self->tier, !self->is_active);
     kube_model_update(self->model, &sink);
-    value_replace(&self->ledger.initial_hosts, NULL);
+    ledger_end_translation(&self->ledger, time_mono_ms());
     if (json_object_size(self->ledger.unreported) > 0 && self->ledger.oldest_version != NULL) {
         ledger_report(&self->ledger, self->model);
         kube_model_update(self->model, &sink);
@@ -250,7 +252,8 @@ static void step(struct controller *self)
     self->ledger.inputs = sources_inputs(self->sources);
     /* The first translation needs the Shards. Later ones keep memory bounded during an outage. */
     self->has_shards |= self->tier.state == TIER_READY;
-    if (self->ledger.inputs.complete && self->has_shards) {
+    if (self->ledger.inputs.complete && self->has_shards &&
+        now >= self->ledger.inputs.gathers_until_ms) {
         begin_round(self);
     }
 }
@@ -262,8 +265,9 @@ static void write_metrics(const struct controller *self, struct buf *out)
            reports = self->leads ? reports_pending(&self->reports) + self->services.pending : 0;
     text_gauge(out, "skein_kube_leader", "1 while this replica holds the Lease.", self->leads);
     text_gauge(out, "skein_kube_synced", "1 while this replica leads and has nothing to write.",
-               self->is_active && self->progress_ms == 0 && self->tier.surveys_done > 0 &&
-                   writes + reports == 0);
+               self->is_active && self->progress_ms == 0 &&
+                   self->round_ms >= self->ledger.inputs.gathers_until_ms &&
+                   self->tier.surveys_done > 0 && writes + reports == 0);
     text_gauge(out, "skein_kube_objects", "Skein objects that should exist.",
                self->ledger.desired_count);
     text_gauge(out, "skein_kube_rejected_objects", "Objects that Skein refused or did not admit.",

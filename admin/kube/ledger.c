@@ -16,7 +16,7 @@
 #define INPUTS_ANNOTATION "skein.dev/inputs"
 #define HASH_ANNOTATION   "skein.dev/hash"
 
-enum { SETTLE_MS = 500, RETRY_MS = 60000, ID_SIZE = OBJECT_ID_MAX + 64 };
+enum { SETTLE_MS = 500, RETRY_MS = 60000, DISPLACED_MS = 600000, ID_SIZE = OBJECT_ID_MAX + 64 };
 
 struct group {
     UT_hash_handle hh;
@@ -150,6 +150,7 @@ void ledger_init(struct ledger *ledger, const char *owner)
 {
     *ledger = (struct ledger){.owner = owner,
                               .initial_hosts = json_object(),
+                              .displaced = json_object(),
                               .dirty = json_object(),
                               .unreported = json_object(),
                               .unadmitted = json_object()};
@@ -187,6 +188,7 @@ void ledger_deinit(struct ledger *ledger)
     holds_deinit(&ledger->holds);
     mem_free(ledger->oldest_version);
     json_decref(ledger->initial_hosts);
+    json_decref(ledger->displaced);
     json_decref(ledger->dirty);
     json_decref(ledger->unreported);
     json_decref(ledger->unadmitted);
@@ -207,8 +209,8 @@ static enum kube_tenure tenure_of(const json_t *annotations)
     return json_object_get(annotations, KUBE_GUEST_ANNOTATION) != NULL ? KUBE_GUEST : KUBE_OWNER;
 }
 
-enum kube_tenure ledger_had_host(const struct ledger *ledger, const char *key,
-                                 const char *namespace_)
+static enum kube_tenure find_tenure(const struct ledger *ledger, const char *key,
+                                    const char *namespace_)
 {
     char text[ID_SIZE * 2];
     snprintf(text, sizeof(text), "Route/%s/", namespace_);
@@ -221,6 +223,38 @@ enum kube_tenure ledger_had_host(const struct ledger *ledger, const char *key,
     }
     snprintf(text, sizeof(text), "%s %s", namespace_, key);
     return (enum kube_tenure)json_integer_value(json_object_get(ledger->initial_hosts, text));
+}
+
+/* While Shards are edited one by one, none may select a route. That must not give its host away. */
+enum kube_tenure ledger_had_host(const struct ledger *ledger, const char *key,
+                                 const char *namespace_)
+{
+    enum kube_tenure tenure = find_tenure(ledger, key, namespace_);
+    const json_t *owner = json_object_get(ledger->displaced, key);
+    if (owner == NULL) {
+        return tenure;
+    }
+    return strcmp(text_of(owner), namespace_) == 0 ? KUBE_OWNER : MIN(tenure, KUBE_GUEST);
+}
+
+static void note_departure(struct ledger *ledger, const char *key, const struct entry *entry)
+{
+    const char *scope = strchr(entry->id, '/') + 1;
+    if (ledger->shards_changed && is_named(entry->kind, "Route") && entry->tenure == KUBE_OWNER &&
+        json_object_get(ledger->displaced, key) == NULL) {
+        json_object_set_new(ledger->displaced, key, json_stringn(scope, strcspn(scope, "/")));
+    }
+}
+
+void ledger_end_translation(struct ledger *ledger, uint64_t now)
+{
+    value_replace(&ledger->initial_hosts, NULL);
+    if (ledger->shards_changed) {
+        ledger->shards_changed = false;
+        ledger->displaced_until_ms = now + DISPLACED_MS;
+    } else if (now >= ledger->displaced_until_ms) {
+        json_object_clear(ledger->displaced);
+    }
 }
 
 static void activate(struct ledger *ledger, struct entry *entry)
@@ -360,6 +394,7 @@ void ledger_desire(struct ledger *ledger, const char *key, const json_t *documen
             continue;
         }
         *link = entry->next;
+        note_departure(ledger, key, entry);
         MEM_FREE(entry->document);
         ledger->desired_count--;
         set_wanted(ledger, entry, NULL);
@@ -462,6 +497,7 @@ void ledger_observe(struct ledger *ledger, json_t *object, bool exists, uint64_t
     if (!kind->namespaced) { /* a Shard's domain, for example, can make a document acceptable */
         ledger->retry_ms = 0;
     }
+    ledger->shards_changed |= is_named(kind, "Shard");
     const char *slash = strchr(text_at(object, "metadata.name"), '/');
     if (is_named(kind, "Endpoint") && slash != NULL) {
         struct entry *backend = entry_of(ledger, kind_by_name("Backend"), object);

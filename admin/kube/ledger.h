@@ -123,10 +123,13 @@ struct ledger {
     struct holds holds;
     char *oldest_version;  /* of the live nodes; NULL before the first survey */
     json_t *initial_hosts; /* "NAMESPACE GROUP" -> tenure, by stored Routes; NULL once translated */
-    json_t *dirty;         /* ids that may need a write */
-    json_t *unreported;    /* ids whose problem the model has to hear of */
-    json_t *unadmitted;    /* ids that have a reason */
-    uint64_t retry_ms;     /* when refused documents are sent again */
+    json_t *displaced; /* group -> the namespace that owned its host before a change of Shards */
+    uint64_t displaced_until_ms;
+    bool shards_changed; /* since the last translation */
+    json_t *dirty;       /* ids that may need a write */
+    json_t *unreported;  /* ids whose problem the model has to hear of */
+    json_t *unadmitted;  /* ids that have a reason */
+    uint64_t retry_ms;   /* when refused documents are sent again */
     uint64_t desired_count;
     uint64_t problem_count, held_count; /* as of ledger_maintain */
     uint32_t seen_inputs; /* the kinds that the writer of any stored object could read */
@@ -154,6 +157,9 @@ void ledger_review(struct ledger *ledger, struct entry *entry);
 /* Whether the namespace has a Route in the group "host TABLE/NAME", or had one at startup. */
 enum kube_tenure ledger_had_host(const struct ledger *ledger, const char *key,
                                  const char *namespace_);
+
+/* Ends what ledger_had_host knew only for this translation, or for a limited time. */
+void ledger_end_translation(struct ledger *ledger, uint64_t now);
 
 /* Replaces the desired content of one of the model's groups. */
 void ledger_desire(struct ledger *ledger, const char *key, const json_t *documents);

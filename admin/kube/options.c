@@ -262,8 +262,8 @@ static int set_flag(struct options *options, const struct flag *flag, const char
         return value == NULL ? RC_OK : err_set(err, RC_INVALID, "%s takes no value", flag->name);
     }
     if (value == NULL || value[0] == '\0' || (flag->is_valid != NULL && !flag->is_valid(value))) {
-        return err_set(err, RC_INVALID, "%s expects %s: %s", flag->name, flag->argument,
-                       flag->help);
+        return err_set(err, RC_INVALID, "%s expects %s: %s Found \"%.100s\".", flag->name,
+                       flag->argument, flag->help, value != NULL ? value : "");
     }
     if (flag->type == FLAG_TEXT) {
         *(const char **)field = value;

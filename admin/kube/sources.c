@@ -20,6 +20,7 @@ enum {
     UNAVAILABLE_MS = 30000, /* after this, the controller starts without a failing optional kind */
     ATTEMPTS_MAX = 3,       /* at a page or a watch that fails, before the list starts again */
     BLIND_POLL_MS = 10000,  /* for an absent kind while discovery fails */
+    GATHER_MS = 500,        /* Helm and kubectl change several Shards one after the other */
     DISCOVERY_WAIT_MS = 10000, /* at startup */
 };
 
@@ -95,7 +96,7 @@ struct sources {
     struct addresses *addresses;
     struct gateway_services *services;
     struct discovery discovery;
-    uint64_t watch_s, started_ms;
+    uint64_t watch_s, started_ms, gathers_until_ms;
     json_t *held_namespaces;
     size_t count;
     struct source all[]; /* one for each resource, and then the guests */
@@ -519,6 +520,9 @@ static void on_event(struct sources *sources, struct source *source, const json_
         return;
     }
     bool exists = !text_at_is(event, "type", "DELETED");
+    if (is_kind(source, "Shard") && now >= sources->gathers_until_ms + GATHER_MS) {
+        sources->gathers_until_ms = now + GATHER_MS;
+    }
     if (is_kind(source, "Service")) {
         addresses_see_service(sources->addresses, &sources->addresses->services, object, exists);
     }
@@ -640,7 +644,9 @@ static void add_guest(struct sources *sources, const struct source *guest, struc
 
 struct inputs sources_inputs(struct sources *sources)
 {
-    struct inputs inputs = {.complete = true, .held_namespaces = sources->held_namespaces};
+    struct inputs inputs = {.complete = true,
+                            .held_namespaces = sources->held_namespaces,
+                            .gathers_until_ms = sources->gathers_until_ms};
     json_object_clear(sources->held_namespaces);
     for (size_t i = ARRAY_LEN(RESOURCES); i < sources->count; i++) {
         add_guest(sources, &sources->all[i], &inputs);

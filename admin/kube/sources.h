@@ -98,8 +98,9 @@ struct inputs {
     uint32_t unreadable_policies; /* those among them that change the meaning of routes */
     /* Borrowed. A guest is true if it has objects that were never seen, else it lacks Policies. */
     const json_t *held_namespaces;
-    bool lacks_policies; /* Policies may exist that cannot be listed now */
-    bool complete;       /* every kind is listed, absent, or optional and unreadable */
+    uint64_t gathers_until_ms; /* until then, further changes may belong to the last one */
+    bool lacks_policies;       /* Policies may exist that cannot be listed now */
+    bool complete;             /* every kind is listed, absent, or optional and unreadable */
 };
 
 struct sources;

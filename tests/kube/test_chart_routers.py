@@ -89,11 +89,11 @@ def test_the_values_of_0_5_keep_all_names_and_specs(old_chart, values):
 
 @pytest.mark.smoke
 def test_two_named_releases_share_no_object():
-    values = (f"{GROUPS_ON_HOSTS},node.virtualAddress=192.0.2.10/24,settings.mergeSlashes=true,waf.enabled=true,"
+    values = (f"{GROUPS_ON_HOSTS},settings.mergeSlashes=true,waf.enabled=true,"
               "watchNamespaces={shop},openshift.enabled=true")
     names = set()
-    for name in ("skein", "inner"):
-        release = render(values, f"routerName={name}", name=name)
+    for name, address in (("skein", "192.0.2.10/24"), ("inner", "192.0.2.11/24")):
+        release = render(values, f"routerName={name}", f"node.virtualAddress={address}", name=name)
         own = {(item["kind"], item["metadata"].get("namespace"), item["metadata"]["name"]) for item in release}
         assert len(own) == len(release) and not own & names
         names |= own
@@ -102,6 +102,9 @@ def test_two_named_releases_share_no_object():
     assert find(release, "Settings").keys() == {"inner"}
     assert {item["metadata"]["labels"].get(OWNER) for item in release
             if item["kind"] in ("IngressClass", "GatewayClass", *lab.OWN_CRDS)} == {"edge.skein-inner-controller"}
+    # Helm refuses a second release with the same address, because the object exists.
+    rival = render(values, "routerName=rival", "node.virtualAddress=192.0.2.11/24", name="rival")
+    assert find(rival, "VirtualAddress").keys() == find(release, "VirtualAddress").keys() != set()
 
 
 def test_the_label_has_the_id_of_the_lease():

@@ -28,7 +28,7 @@ SAMPLES = {
         "protocol": "Http1", "tls": {"verify": "Skip"}, "proxyProtocol": "V1", "pool": {"idlePerEndpoint": 9},
         "panicPercent": 9, "resolveInterval": "9s", "resolveHold": "9s", "proxyTlvs": ["Authority"],
         "orderedBackups": True, "preferZone": True, "lenientResponses": True, "waitForEndpoint": "1s",
-        "backupOnlyWhenDown": True, "waitForRestart": "1s", "connectFailureStatus": 503},
+        "backupOnlyWhenDown": True, "waitForRestart": "1s", "connectFailureStatus": 503, "sendContinue": True},
 }
 COMPANIONS = {"errorBackend": {"interceptErrors": [502]}, "hash": {"balance": "Hash"},
               "proxyTlvs": {"proxyProtocol": "V2"}, "backupOnlyWhenDown": {"healthCheck": {"type": "Tcp"}},

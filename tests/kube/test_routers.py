@@ -185,12 +185,15 @@ def test_cluster_wide_objects_can_name_a_router(kube, objects, release):
     objects.apply(make("AddressList", None, "only-first", {"skein.dev/router": "default"},
                        spec={"networks": ["192.0.2.0/24"]}),
                   make("VirtualAddress", None, "unnamed", spec={"address": "192.0.2.1/24"}))
+    shard = objects.apply(make("Shard", None, "unnamed", spec={"routeSelector": "plan=gold"}))
     first.controller.start()
     second.controller.start()
     objects.wait_condition(shared, "Accepted", second.id)
     until(lambda: first.tier[0].api.list("settings"), "the first router has the shared Settings", 60)
     objects.assert_settled([shared], first, second)
-    assert not second.tier[0].api.list("addresslists") + second.tier[0].api.list("virtualaddresses")
+    for kind in ("addresslists", "virtualaddresses", "shards"):
+        assert [len(one.tier[0].api.list(kind)) for one in (first, second)] == [1, 0]
+    assert "skein.dev/router: second" in objects.wait_event(shard, "NotUsed")
 
     own = objects.apply(make("Settings", None, "second", {"skein.dev/router": "second"}, spec={"mergeSlashes": True}))
     objects.wait_condition(own, "Accepted", "True")
@@ -308,7 +311,7 @@ def test_a_release_that_is_limited_to_namespaces(kube, make_ns, pods, objects, r
     (["--namespace=a", "--configmap=b/c"], "--configmap b/c needs --namespace b"),
     (["--namespace=a.b"], "--namespace expects NAME"),
     ([f"--namespace=n{number}" for number in range(33)], "at most 32"),
-    (["--route-selector=type in internal"], "--route-selector expects SELECTOR"),
+    (["--route-selector=type in internal"], 'Found "type in internal"'),
     (["--canonical-hostname=192.0.2.1"], "--canonical-hostname expects NAME"),
 ])
 def test_wrong_flags_are_refused(kube, flags, message):

@@ -115,10 +115,12 @@ def test_an_address_of_unknown_nodes_stays_only_if_every_shard_refuses(kube, sha
     objects.apply(two_shards(shared, annotations={"skein.dev/addresses": "2001:db8::1, 10.0.0.1"})[0])
     objects.expect((item, ["2001:db8::1", "10.0.0.1"]))
 
-    for name, value in (("addresses", "Gold.test"), ("adresses", "gold.test"), ("publish-service", "none"),
-                        ("default-certificate", f"{ns}/none"), ("router-name", "a b")):
+    for name, value in (("addresses", "Gold.test"), ("addresses", "10.0.0.300"), ("adresses", "gold.test"),
+                        ("publish-service", "none"), ("default-certificate", f"{ns}/none"), ("router-name", "a b")):
         objects.apply(two_shards(shared, annotations={f"skein.dev/{name}": value})[0])
-        objects.wait_condition(gold, "Degraded", f"skein.dev/{name} ")
+        objects.wait_condition(gold, "Degraded", name if name == "adresses" else f'but is "{value}"')
+    objects.apply(two_shards(shared, nodeSelector="group=glod")[0])
+    objects.wait_condition(gold, "Degraded", "no node matches")
 
 
 def test_a_shard_serves_classes(kube, shared, ns, objects):
@@ -130,10 +132,45 @@ def test_a_shard_serves_classes(kube, shared, ns, objects):
     objects.apply(*shared.classes("inner"), *items, http_route(ns, "d", "b"))
     shared.restart("--require-shard")
     shared.expect({"a.test": 404, "c.test": 404})
+    objects.wait_event(items[0], "NoShard")
     objects.apply(*two_shards(shared, label, f"!{label}"))
     objects.expect(*zip(items, [[GROUP], [GROUP], [MAIN]]))
     shared.expect({"a.test": 421, "d.test": 421, "c.test": 200})
     shared.expect({"a.test": 200, "d.test": 200}, node=1)
+
+
+def test_a_host_stays_with_its_namespace_while_shards_are_edited(kube, shared, ns, make_ns, objects):
+    gold, rest = two_shards(shared)
+    objects.apply(gold, rest, labelled(route(ns, "own", "host.test")))
+    shared.restart()
+    shared.expect({"host.test": 200}, node=1)
+    rival = objects.apply(route(make_ns(), "rival", "host.test", to="none"))
+    objects.wait_event(rival, "HostAlreadyClaimed")
+    gold, rest = two_shards(shared, "plan=silver", "plan!=silver")
+    objects.apply(gold)
+    shared.expect({"host.test": 503})  # no Shard selects the owner's Route
+    objects.apply(rest)
+    shared.expect({"host.test": 200})
+    kube.delete("Route", "rival", rival["metadata"]["namespace"])
+
+
+@pytest.mark.parametrize("mode", ["Refuse", "Forward"])
+def test_a_named_router_does_not_publish_the_route_of_an_isolated_gateway(kube, shared, ns, objects, mode):
+    balancer(objects, shared, "main", "true", "!group", MAIN)
+    balancer(objects, shared, "gold", "group", "group=gold", GROUP)
+    gold, rest = two_shards(shared)
+    rest["spec"]["mode"] = mode
+    forgotten = objects.apply(gold, rest, *shared.classes("own"), labelled(gateway(ns, "inner", "own")),
+                              labelled(http_route(ns, "right", "inner")), http_route(ns, "forgotten", "inner"))
+    shared.restart(*named("skein"))
+    objects.expect((forgotten, {"inner": ("skein.dev/gateway", "OtherShard")}))
+    shared.expect({"right.test": 200, "forgotten.test": 404}, node=1)
+    shared.expect({"right.test": 421, "forgotten.test": 404})
+
+    # The nodes would keep the only Shard of a route.
+    kube.delete("Shard", "gold")
+    shared.expect({"right.test": 404}, node=1)
+    until(lambda: len(shared.tier[0].api.list("shards")) == 1, "the Shard is gone from the nodes", 60)
 
 
 def test_a_shard_has_a_default_certificate(kube, shared, ns, objects):

@@ -28,12 +28,29 @@ static json_t *add_document(struct kube *kube, const char *kind, const char *nam
     return document;
 }
 
+/* An object that is about nodes cannot be right for the nodes of every router. */
+static bool lacks_router_label(struct source *source)
+{
+    const struct kube_options *options = &source->kube->options;
+    if (!options->is_named || kube_names_router(source->object)) {
+        return false;
+    }
+    kube_set(kube_status_fact(source), "unused", json_true());
+    kube_report_as(source, "NotUsed", KUBE_NOTE, NULL,
+                   "the router %s uses this object only with the label " ROUTER_LABEL ": %s",
+                   options->router_name, options->router_name);
+    return true;
+}
+
 void kube_shard_task(struct kube *kube, const char *id)
 {
     static const char known[] =
         "skein.dev/addresses skein.dev/canonical-hostname " SHARD_CERTIFICATE_ANNOTATION
         " skein.dev/publish-service skein.dev/router-name";
     struct source shard = kube_source(kube, id);
+    if (lacks_router_label(&shard)) {
+        return;
+    }
     json_t *document = add_document(kube, "Shard", NULL, shard.name, id);
     kube_copy(value_at(document, "metadata.annotations"),
               value_at(shard.object, "metadata.annotations"), known);
@@ -53,6 +70,9 @@ void kube_model_set_unheld(struct kube *kube, const json_t *problems)
 void kube_virtual_address_task(struct kube *kube, const char *id)
 {
     struct source address = kube_source(kube, id);
+    if (lacks_router_label(&address)) {
+        return;
+    }
     json_t *document = add_document(kube, "VirtualAddress", NULL, address.name, id);
     kube_copy(kube_child(value_at(document, "metadata"), "labels"),
               value_at(address.object, "metadata.labels"), PUBLISH_LABEL);

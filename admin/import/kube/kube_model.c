@@ -213,7 +213,7 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
 
 void kube_model_put(struct kube *kube, const char *kind, json_t *object)
 {
-    if (kube_is_cluster_kind(kind) && !kube_is_for_router(kube, kind, object)) {
+    if (kube_is_cluster_kind(kind) && !kube_is_for_router(kube, object)) {
         kube_model_delete(kube, kind, object);
         return;
     }

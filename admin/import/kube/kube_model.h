@@ -215,6 +215,11 @@ bool kube_model_has_namespace(struct kube *kube, const char *name);
 /* Maps namespaces to true if some of their objects have never been read. Borrowed. */
 void kube_model_set_unreadable(struct kube *kube, const json_t *namespaces);
 
+/* ---- kube_placement.c ---- */
+
+/* True while the Shards of Kubernetes are listed, so that a missing one has been deleted. */
+void kube_model_set_knows_shards(struct kube *kube, bool is_true);
+
 /* ---- openshift_status.c ---- */
 
 /* True if no controller of this router has ever written an entry without a signature. */

@@ -10,6 +10,7 @@
 #include "proto/validate/validate.h"
 
 #define FRONTS_KEY "fronts"
+#define KNOWN_KEY  "Shards are listed"
 
 enum { ADDRESSES_MAX = 16 };
 enum verdict { UNKNOWN, REFUSES, SERVES };
@@ -17,6 +18,11 @@ enum verdict { UNKNOWN, REFUSES, SERVES };
 void kube_model_set_fronts(struct kube *kube, const json_t *fronts)
 {
     graph_put(kube->graph, FRONTS_KEY, fronts);
+}
+
+void kube_model_set_knows_shards(struct kube *kube, bool is_true)
+{
+    graph_put(kube->graph, KNOWN_KEY, is_true ? json_true() : NULL);
 }
 
 json_t *kube_placement(struct kube *kube, const char *shard)
@@ -196,15 +202,17 @@ static bool is_host_name(const char *text)
 {
     for (size_t len; name_is_label(text, len = strcspn(text, ".")); text += len + 1) {
         if (text[len] == '\0') {
-            return true;
+            return strspn(text, "0123456789") < len; /* else it is a mistyped IP address */
         }
     }
     return false;
 }
 
-static void report_annotation(struct source *object, const char *name, const char *problem)
+static void report_annotation(const struct source *shard, struct source *object, const char *name,
+                              const char *problem)
 {
-    kube_report_as(object, "Warning", KUBE_NOTE, NULL, "%s %s", name, problem);
+    kube_report_as(object, "Warning", KUBE_NOTE, NULL, "%s %s, but is \"%.200s\"", name, problem,
+                   kube_annotation_text(shard, name));
 }
 
 /* A wrong annotation gives no address, because that of the router may not serve the Shard. */
@@ -216,7 +224,7 @@ static void read_addresses(const struct source *shard, struct source *object, js
         kube_set_text(placement, "service", service);
         kube_set(placement, "addresses", kube_service_addresses(kube, service));
         if (kube_object(kube, kube_printf(kube, "Service/%s", service)) == NULL) {
-            report_annotation(object, "skein.dev/publish-service",
+            report_annotation(shard, object, "skein.dev/publish-service",
                               "must be the NAMESPACE/NAME of a Service that exists");
         }
     }
@@ -230,7 +238,7 @@ static void read_addresses(const struct source *shard, struct source *object, js
         kube_set(placement, "addresses", is_valid ? json_incref(given) : json_array());
     }
     if (!is_valid) {
-        report_annotation(object, "skein.dev/addresses",
+        report_annotation(shard, object, "skein.dev/addresses",
                           "must be up to 16 IP addresses or lower-case host names");
     }
 }
@@ -242,7 +250,7 @@ static void read_name(const struct source *shard, struct source *object, const c
     if (is_host_name(value) && !gateway_is_ip(value)) {
         kube_set_text(placement, field, value);
     } else if (*value != '\0') {
-        report_annotation(object, annotation, "must be a lower-case DNS name");
+        report_annotation(shard, object, annotation, "must be a lower-case DNS name");
     }
 }
 
@@ -255,9 +263,36 @@ static void check_certificate(const struct source *shard, struct source *object)
     }
     (void)graph_publish(kube->graph, "shard certificates");
     if (!kube_is_key_pair(kube, kube_object(kube, kube_printf(kube, "Secret/%s", path)))) {
-        report_annotation(object, SHARD_CERTIFICATE_ANNOTATION,
+        report_annotation(shard, object, SHARD_CERTIFICATE_ANNOTATION,
                           "must be the NAMESPACE/NAME of a Secret with a certificate and its key");
     }
+}
+
+static void check_nodes(const struct source *shard, struct source *object)
+{
+    const char *selector = text_at(shard->object, "spec.nodeSelector");
+    const json_t *members = value_at(graph_value(shard->kube->graph, FRONTS_KEY), "members");
+    bool has_node = json_array_size(members) == 0;
+    KUBE_EACH(member, members)
+    {
+        has_node |= kube_selects(selector, value_at(member, "labels"));
+    }
+    if (!has_node) {
+        kube_report_as(object, "Warning", KUBE_NOTE, NULL, "no node matches the nodeSelector %s",
+                       selector);
+    }
+}
+
+/*
+ * The nodes keep a Shard while it is the only one of some route. A named router therefore stops
+ * selecting with a deleted Shard, which removes those routes first.
+ */
+static bool is_deleted(const struct source *shard, const struct source *object)
+{
+    struct kube *kube = shard->kube;
+    return kube->options.is_named && object->object == NULL &&
+           text_is(kube_label_of(shard->object, OWNER_LABEL), kube->options.managed_by) &&
+           graph_value(kube->graph, KNOWN_KEY) != NULL;
 }
 
 void kube_stored_shard_task(struct kube *kube, const char *id)
@@ -265,6 +300,9 @@ void kube_stored_shard_task(struct kube *kube, const char *id)
     const struct kube_options *options = &kube->options;
     struct source shard = kube_source(kube, id);
     struct source object = kube_source(kube, kube_printf(kube, "Shard//%s", shard.name));
+    if (is_deleted(&shard, &object)) {
+        return;
+    }
     object.quiet = object.object == NULL;
     (void)graph_publish(kube->graph, "shards");
     kube_note_class_selector(kube, value_at(shard.object, "spec"));
@@ -286,6 +324,7 @@ void kube_stored_shard_task(struct kube *kube, const char *id)
     read_name(&shard, &object, "skein.dev/router-name", "entry", placement);
     read_name(&shard, &object, "skein.dev/canonical-hostname", "hostname", placement);
     check_certificate(&shard, &object);
+    check_nodes(&shard, &object);
 }
 
 /* The addresses of a group of nodes are not for the Gateways of the other nodes. */
@@ -367,12 +406,13 @@ static void report_addresses(const struct report *report, const json_t *names)
         has_own |= own != NULL;
         if (own != NULL ? json_array_size(own) == 0 && value_at(placement, "service") == NULL
                         : value_at(placement, "unverified") != NULL) {
-            add_problem(report, "NoAddress",
-                        kube_printf(kube,
-                                    "no known address leads only to the nodes of Shard %s; give "
-                                    "them a Service or a VirtualAddress, or give the Shard the "
-                                    "annotation skein.dev/addresses",
-                                    text_of(name)));
+            add_problem(
+                report, "NoAddress",
+                kube_printf(kube,
+                            "no known address leads only to the nodes of Shard %s; check its "
+                            "nodeSelector, give those nodes a Service or a VirtualAddress, "
+                            "or give the Shard the annotation skein.dev/addresses",
+                            text_of(name)));
         }
     }
     kube_set(report->facts, "addresses", has_own ? json_incref(all) : NULL);
@@ -393,39 +433,55 @@ static bool is_exposed(struct kube *kube, const json_t *names, const char *gatew
     return false;
 }
 
-static void report_parents(const struct report *report, const json_t *names)
+/* Whether every Gateway of the route is only on the nodes of a Shard that isolates it. */
+static bool has_only_isolated_parents(const struct source *route)
 {
-    struct kube *kube = report->source.kube;
-    KUBE_EACH_MEMBER(key, parent, value_at(report->facts, "parents"))
+    struct kube *kube = route->kube;
+    KUBE_EACH(ref, value_at(route->object, "spec.parentRefs"))
     {
-        const char *id = kube_parent_id(&report->source, value_at(parent, "ref"));
-        const char *gateway = text_at(gateway_parent(kube, id), "gateway");
-        if (value_at(parent, "faults.Accepted") == NULL &&
-            !is_exposed(kube, names, text_at(gateway_parent(kube, gateway), "shard"))) {
-            const char *message = kube_printf(
-                kube, "the nodes of %s refuse this route; Shard %s must select both or neither",
-                gateway, text_of(json_array_get(names, 0)));
-            kube_fault(parent, "Accepted", "OtherShard", message);
-            add_problem(report, "OtherShard", message);
+        const json_t *parent = gateway_parent(kube, kube_parent_id(route, ref));
+        const char *shard = text_at(gateway_parent(kube, text_at(parent, "gateway")), "shard");
+        if (parent != NULL && value_at(kube_placement(kube, shard), "isolated") == NULL) {
+            return false;
         }
     }
+    return true;
+}
+
+const char *kube_shard_mismatch(const struct source *route, const char *gateway)
+{
+    struct kube *kube = route->kube;
+    const json_t *names = kube_selecting_shards(route);
+    if (json_array_size(names) == 0) {
+        return NULL;
+    }
+    const char *shard = text_at(gateway_parent(kube, gateway), "shard");
+    if (!is_exposed(kube, names, shard)) {
+        return kube_printf(
+            kube, "the nodes of %s refuse this route; Shard %s must select both or neither",
+            gateway, text_of(json_array_get(names, 0)));
+    }
+    /* A forgotten label must not publish the route of an internal Gateway. */
+    bool must_stay_apart = kube->options.is_named && has_only_isolated_parents(route);
+    KUBE_EACH(name, must_stay_apart ? names : NULL)
+    {
+        const json_t *placement = kube_placement(kube, text_of(name));
+        if (value_at(placement, "isolated") == NULL || value_at(placement, "onMain") != NULL) {
+            return kube_printf(
+                kube, "Shard %s would serve this route outside Shard %s, which isolates %s",
+                text_of(name), shard, gateway);
+        }
+    }
+    return NULL;
 }
 
 void kube_report_placement(const struct report *report)
 {
-    const json_t *facts = report->facts;
-    bool has_address = text_is(report->source.kind, "Ingress") ? value_at(facts, "ours") != NULL
-                                                               : value_at(facts, "host") != NULL;
-    bool has_parents = value_at(report->source.object, "spec.parentRefs") != NULL &&
-                       value_at(facts, "parents") != NULL;
-    json_t *names = has_address || has_parents ? kube_selecting_shards(&report->source) : NULL;
-    if (json_array_size(names) == 0) {
-        return;
-    }
-    kube_set(report->facts, "shards", json_incref(names));
-    if (has_address) {
+    const char *mark = text_is(report->source.kind, "Ingress") ? "ours" : "host";
+    json_t *names =
+        value_at(report->facts, mark) != NULL ? kube_selecting_shards(&report->source) : NULL;
+    if (json_array_size(names) > 0) {
+        kube_set(report->facts, "shards", json_incref(names));
         report_addresses(report, names);
-    } else {
-        report_parents(report, names);
     }
 }

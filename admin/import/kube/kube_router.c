@@ -37,12 +37,9 @@ bool kube_names_router(const json_t *object)
            *kube_label_of(object, ROUTER_LABEL) != '\0';
 }
 
-bool kube_is_for_router(const struct kube *kube, const char *kind, const json_t *object)
+bool kube_is_for_router(const struct kube *kube, const json_t *object)
 {
     const struct kube_options *options = &kube->options;
-    if (!kube_names_router(object)) { /* two routers would both claim one address */
-        return !options->is_named || !text_is(kind, "VirtualAddress");
-    }
     return kube_is_for_controller(options, object) &&
            text_is(text_or(kube_label_of(object, ROUTER_LABEL), options->router_name),
                    options->router_name);

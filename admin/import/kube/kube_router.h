@@ -25,7 +25,7 @@ enum kube_party { KUBE_THIRD_PARTY, KUBE_OTHER_ROUTER, KUBE_THIS_ROUTER };
 /* Whose an IngressClass or GatewayClass is. Another router is another installation of Skein. */
 enum kube_party kube_class_party(const struct kube *kube, const json_t *class_);
 /* Whether an object of a cluster-wide kind of skein.dev applies to this router. */
-bool kube_is_for_router(const struct kube *kube, const char *kind, const json_t *object);
+bool kube_is_for_router(const struct kube *kube, const json_t *object);
 bool kube_names_router(const json_t *object); /* with either label */
 /* Whether another router has an Ingress, a Gateway or a route, or this one cannot see it. */
 bool kube_is_elsewhere(struct kube *kube, const char *id);
@@ -71,6 +71,8 @@ void kube_fronts_task(struct kube *kube, const char *key);
 json_t *kube_service_addresses(struct kube *kube, const char *reference);
 /* The Shard whose own addresses a Gateway gets, or "". */
 const char *kube_gateway_shard(const struct source *gateway);
+/* Why the Shards of a route do not fit those of a Gateway, or NULL. */
+const char *kube_shard_mismatch(const struct source *route, const char *gateway);
 /* Whether a Shard is expected that the nodes do not have yet. */
 bool kube_awaits_shards(struct kube *kube);
 /* Adds the addresses and the problems that follow from the Shards of the report's source. */

@@ -215,6 +215,15 @@ static void attach_parent(struct source *source, const struct parent *parent, js
         return;
     }
     const char *gateway = text_at(parent->plan, "gateway");
+    const char *mismatch = kube_shard_mismatch(source, gateway);
+    if (mismatch != NULL) {
+        kube_fault(entry, "Accepted", "OtherShard", mismatch);
+        kube_report_as(source, "OtherShard", KUBE_ERROR, NULL, "%s", mismatch);
+        /* Otherwise its own Shard still serves it, and clients may rely on that. */
+        if (source->kube->options.is_named) {
+            return;
+        }
+    }
     const char *gateway_namespace = strchr(gateway, '/') + 1;
     const char *gateway_name = strchr(gateway_namespace, '/') + 1;
     gateway_check_policy(source, "Gateway", gateway_name);

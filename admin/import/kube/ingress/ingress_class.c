@@ -184,7 +184,13 @@ bool ingress_is_ours(struct source *source)
         return true;
     }
     const char *name = ingress_effective_class(source);
-    if (*name == '\0' || !is_our_class(kube, name) || kube_shard_domain(source) == NULL) {
+    if (*name == '\0' || !is_our_class(kube, name)) {
+        return false;
+    }
+    if (kube_shard_domain(source) == NULL) {
+        kube_report_as(source, "NoShard", KUBE_NOTE, NULL,
+                       "the router %s does not serve it, because none of its Shards selects it",
+                       kube->options.router_name);
         return false;
     }
     kube_check_own_annotations(source, kube_find(kube, "IngressClass", "", name),

@@ -1,6 +1,5 @@
 {{- $found := dict }}
 {{- include "skein.findGroups" (list . $found) }}
-{{- $name := include "skein.name" . }}
 {{- $flag := include "skein.flagValue" (list .Values.controller.args "--gateway-addresses") }}
 {{- if and $flag (include "skein.gatewayPool" .) }}
 {{- fail "set either gatewayAddresses or --gateway-addresses in controller.args" }}
@@ -23,12 +22,12 @@
 {{- if gt $shared 32 }}
 {{- fail "a release can have at most 32 Shared addresses: give the others `mode: Failover`" }}
 {{- end }}
-{{- $suffix := print (regexReplaceAll "[.:]" $ip "-") "-" (print $.Release.Namespace "/" $name | sha256sum | trunc 8) }}
 ---
 apiVersion: skein.dev/v1alpha1
 kind: VirtualAddress
 metadata:
-  name: {{ trunc (sub 62 (len $suffix) | int) $name | trimSuffix "-" }}-{{ $suffix }}
+  # The name has only the address, so that Helm refuses it to a second release.
+  name: ip-{{ regexReplaceAll "[.:]" $ip "-" }}
   labels: {{- include "skein.clusterLabels" $ | nindent 4 }}
     {{- if $nodes.Group }}
     skein.dev/publish: group
