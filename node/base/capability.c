@@ -40,6 +40,7 @@ static const char *first_version(enum capability capability)
     case CAPABILITY_APP_ORIGINS:
         return "0.5.0";
     case CAPABILITY_INCIDENTS:
+    case CAPABILITY_REQUESTED_CERTS:
         return "0.6.0";
     }
     return SKEIN_VERSION;

@@ -36,6 +36,7 @@ enum capability {
     CAPABILITY_OFFLOADED_TLS,
     CAPABILITY_APP_ORIGINS, /* CORS origins such as capacitor://localhost and null */
     CAPABILITY_INCIDENTS,
+    CAPABILITY_REQUESTED_CERTS, /* also named issuers, on-demand TLS and intermediate CAs */
 };
 
 /* The version of a member is empty until gossip reports it. Both functions then return false. */

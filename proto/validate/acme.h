@@ -13,7 +13,7 @@
 #define ACME_NO_CA_TEXT    "Settings.acme is not set, and there is no default CA"
 #define ACME_NO_HTTPS_TEXT "this node has no HTTPS listener, so it cannot serve the certificate"
 
-enum { ACME_URL_MAX = 2048, ACME_CAS_MAX = 2 };
+enum { ACME_URL_MAX = 2048, ACME_CAS_MAX = 2, ACME_NAMED_ISSUERS_MAX = 8 };
 
 /* A public CA whose name may stand for its URL. Objects store the URL, which every version reads.
  */

@@ -5,7 +5,7 @@
  * @type {Record<string, string[]>}
  */
 export const SPEC_ORDER = {
-  Certificate: ["chain", "key", "ocsp", "also"],
+  Certificate: ["chain", "key", "ocsp", "also", "request"],
   Token: ["role", "namespace", "expires", "hash", "description"],
   Namespace: ["quota", "description", "endpointPolicy", "cacheBytes"],
   Route: ["host", "path", "tls", "to", "rewrite", "redirect", "headers", "auth", "aliases", "pathType", "match", "priority", "mirrors", "upgrades", "sticky", "retries", "hashKey", "hsts", "allowFrom", "denyFrom", "shareHost", "clientAddress", "waf", "denyMethods", "skipInherited", "forwarded", "cors", "compression", "timeouts", "rateLimit", "limits", "rateLimits", "bufferChunkedRequests", "errorPages", "respond", "fallback", "interceptErrors", "errorBackend", "cache", "listeners", "accessLog", "captures", "tracing", "pathForm", "dropUnusualHeaders"],

@@ -90,8 +90,8 @@ spec:
                     type: "object"
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
-                    - rule: "size(dyn(self)) <= (has(dyn(self).profile)?1:0)+(has(dyn(self).http2)?1:0)+(has(dyn(self).clientAuth)?1:0)+(has(dyn(self).minVersion)?1:0)+(has(dyn(self).ciphers)?1:0)+(has(dyn(self).ciphersuites)?1:0)+(has(dyn(self).groups)?1:0)+(has(dyn(self).tickets)?1:0)+(has(dyn(self).acme)?1:0)+(has(dyn(self).alpn)?1:0)+(has(dyn(self).http3)?1:0)+(has(dyn(self).clusterCa)?1:0)"
-                      message: "has an unknown field; expected only acme, alpn, ciphers, ciphersuites, clientAuth, clusterCa, groups, http2, http3, minVersion, profile, tickets"
+                    - rule: "size(dyn(self)) <= (has(dyn(self).profile)?1:0)+(has(dyn(self).http2)?1:0)+(has(dyn(self).clientAuth)?1:0)+(has(dyn(self).minVersion)?1:0)+(has(dyn(self).ciphers)?1:0)+(has(dyn(self).ciphersuites)?1:0)+(has(dyn(self).groups)?1:0)+(has(dyn(self).tickets)?1:0)+(has(dyn(self).acme)?1:0)+(has(dyn(self).alpn)?1:0)+(has(dyn(self).http3)?1:0)+(has(dyn(self).clusterCa)?1:0)+(has(dyn(self).onDemand)?1:0)"
+                      message: "has an unknown field; expected only acme, alpn, ciphers, ciphersuites, clientAuth, clusterCa, groups, http2, http3, minVersion, onDemand, profile, tickets"
                     properties:
                       profile:
                         description: "The TLS versions and ciphers. Default: `Intermediate`."
@@ -103,8 +103,8 @@ spec:
                         type: "object"
                         x-kubernetes-preserve-unknown-fields: true
                         x-kubernetes-validations:
-                        - rule: "size(dyn(self)) <= (has(dyn(self).policy)?1:0)+(has(dyn(self).ca)?1:0)+(has(dyn(self).crl)?1:0)+(has(dyn(self).subjects)?1:0)+(has(dyn(self).verifyDepth)?1:0)+(has(dyn(self).subjectPattern)?1:0)"
-                          message: "has an unknown field; expected only ca, crl, policy, subjectPattern, subjects, verifyDepth"
+                        - rule: "size(dyn(self)) <= (has(dyn(self).policy)?1:0)+(has(dyn(self).ca)?1:0)+(has(dyn(self).crl)?1:0)+(has(dyn(self).subjects)?1:0)+(has(dyn(self).verifyDepth)?1:0)+(has(dyn(self).subjectPattern)?1:0)+(has(dyn(self).crlUrls)?1:0)+(has(dyn(self).crlInterval)?1:0)"
+                          message: "has an unknown field; expected only ca, crl, crlInterval, crlUrls, policy, subjectPattern, subjects, verifyDepth"
                         properties:
                           policy:
                             description: "Whether a client must present a certificate. Required."
@@ -143,6 +143,20 @@ spec:
                             maxItems: 64
                           verifyDepth: {"description": "The largest number of intermediate certificates in a client's chain. Default: no limit. Range: 0 to 100.", "type": "integer", "minimum": 0, "maximum": 100}
                           subjectPattern: {"description": "A regular expression that must be found in the subject (RFC 2253). Default: any subject.", "type": "string"}
+                          crlUrls:
+                            type: "array"
+                            description: "The http:// or https:// URLs from which the cluster fetches revocation lists, in addition to `crl`. Up to 8 entries. Up to 2,048 bytes each."
+                            items: {"type": "string"}
+                            maxItems: 8
+                          crlInterval:
+                            description: "The longest time between two fetches of a revocation list. Default: 1h. Range: 1s to 7d."
+                            type: "string"
+                            maxLength: 100
+                            x-kubernetes-validations:
+                            - rule: "self.matches(r'^\\s*([0-9]*\\.?[0-9]+\\s*(m|(?i:d|h|s|ms|msec|(day|hr|hour|min|minute|sec|(milli)?second)s?))\\s*)+$')"
+                              message: "expected a duration such as 500ms or 1h30m"
+                            - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1000ms') && duration(self) <= duration('604800000ms')"
+                              message: "expected 1s to 7d"
                       minVersion: {"description": "With profile `Custom`, the lowest TLS version: `1.2` or `1.3`.", "type": "string"}
                       ciphers:
                         type: "array"
@@ -165,6 +179,37 @@ spec:
                         maxItems: 16
                       http3: {"description": "Whether clients of this host may use HTTP/3, if Settings.tls.http3 is on. One route with false turns it off for the host. Default: true, unless http2 is false.", "type": "boolean"}
                       clusterCa: {"description": "Obtains and renews the certificate from the cluster CA (in the manual). Default: false.", "type": "boolean"}
+                      onDemand:
+                        description: "For a wildcard host or `*`: obtains a certificate for each approved name at its first handshake."
+                        type: "object"
+                        x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-validations:
+                        - rule: "size(dyn(self)) <= (has(dyn(self).ask)?1:0)+(has(dyn(self).issuer)?1:0)"
+                          message: "has an unknown field; expected only ask, issuer"
+                        properties:
+                          ask:
+                            description: "The service that approves names. It gets `GET PATH?domain=NAME`, and permits with 2xx. Required."
+                            type: "object"
+                            x-kubernetes-preserve-unknown-fields: true
+                            x-kubernetes-validations:
+                            - rule: "size(dyn(self)) <= (has(dyn(self).backend)?1:0)+(has(dyn(self).path)?1:0)+(has(dyn(self).host)?1:0)"
+                              message: "has an unknown field; expected only backend, host, path"
+                            properties:
+                              backend:
+                                type: "object"
+                                description: "The Service of the service."
+                                x-kubernetes-preserve-unknown-fields: true
+                                x-kubernetes-validations:
+                                - rule: "size(dyn(self)) <= (has(dyn(self).name)?1:0)+(has(dyn(self).__namespace__)?1:0)+(has(dyn(self).port)?1:0)"
+                                  message: "has an unknown field; expected only name, namespace, port"
+                                properties:
+                                  name: {"type": "string", "description": "The name of the Service."}
+                                  namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
+                                  port: {"description": "The name or number of the Service's port. Default: its first port.", "x-kubernetes-int-or-string": true}
+                                required: ["name"]
+                              path: {"description": "The path and query of the request. Default: `/`. Up to 2,048 bytes.", "type": "string"}
+                              host: {"description": "The Host header of the request. Default: the Backend's name. Up to 2,048 bytes.", "type": "string"}
+                          issuer: {"description": "`acme`, `cluster-ca` or an entry of Settings.acme.issuers. Default: the ACME CA that may sign the name.", "type": "string"}
                   timeouts:
                     description: "Timeouts. A route's values override those of Settings."
                     type: "object"

@@ -198,8 +198,8 @@ spec:
                     type: "object"
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
-                    - rule: "size(dyn(self)) <= (has(dyn(self).policy)?1:0)+(has(dyn(self).ca)?1:0)+(has(dyn(self).crl)?1:0)+(has(dyn(self).subjects)?1:0)+(has(dyn(self).verifyDepth)?1:0)+(has(dyn(self).subjectPattern)?1:0)"
-                      message: "has an unknown field; expected only ca, crl, policy, subjectPattern, subjects, verifyDepth"
+                    - rule: "size(dyn(self)) <= (has(dyn(self).policy)?1:0)+(has(dyn(self).ca)?1:0)+(has(dyn(self).crl)?1:0)+(has(dyn(self).subjects)?1:0)+(has(dyn(self).verifyDepth)?1:0)+(has(dyn(self).subjectPattern)?1:0)+(has(dyn(self).crlUrls)?1:0)+(has(dyn(self).crlInterval)?1:0)"
+                      message: "has an unknown field; expected only ca, crl, crlInterval, crlUrls, policy, subjectPattern, subjects, verifyDepth"
                     properties:
                       policy:
                         description: "Whether a client must present a certificate. Required."
@@ -238,6 +238,20 @@ spec:
                         maxItems: 64
                       verifyDepth: {"description": "The largest number of intermediate certificates in a client's chain. Default: no limit. Range: 0 to 100.", "type": "integer", "minimum": 0, "maximum": 100}
                       subjectPattern: {"description": "A regular expression that must be found in the subject (RFC 2253). Default: any subject.", "type": "string"}
+                      crlUrls:
+                        type: "array"
+                        description: "The http:// or https:// URLs from which the cluster fetches revocation lists, in addition to `crl`. Up to 8 entries. Up to 2,048 bytes each."
+                        items: {"type": "string"}
+                        maxItems: 8
+                      crlInterval:
+                        description: "The longest time between two fetches of a revocation list. Default: 1h. Range: 1s to 7d."
+                        type: "string"
+                        maxLength: 100
+                        x-kubernetes-validations:
+                        - rule: "self.matches(r'^\\s*([0-9]*\\.?[0-9]+\\s*(m|(?i:d|h|s|ms|msec|(day|hr|hour|min|minute|sec|(milli)?second)s?))\\s*)+$')"
+                          message: "expected a duration such as 500ms or 1h30m"
+                        - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1000ms') && duration(self) <= duration('604800000ms')"
+                          message: "expected 1s to 7d"
                   tickets:
                     description: "Session tickets, shared by all nodes."
                     type: "object"
@@ -960,8 +974,8 @@ spec:
                 type: "object"
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - rule: "size(dyn(self)) <= (has(dyn(self).directory)?1:0)+(has(dyn(self).email)?1:0)+(has(dyn(self).ca)?1:0)+(has(dyn(self).eab)?1:0)+(has(dyn(self).challenge)?1:0)+(has(dyn(self).namespaceOrders)?1:0)+(has(dyn(self).namespaceWindow)?1:0)+(has(dyn(self).retryInterval)?1:0)+(has(dyn(self).retainUnused)?1:0)+(has(dyn(self).dns)?1:0)+(has(dyn(self).profile)?1:0)+(has(dyn(self).fallback)?1:0)+(has(dyn(self).checkHosts)?1:0)+(has(dyn(self).accountOrders)?1:0)+(has(dyn(self).accountWindow)?1:0)"
-                  message: "has an unknown field; expected only accountOrders, accountWindow, ca, challenge, checkHosts, directory, dns, eab, email, fallback, namespaceOrders, namespaceWindow, profile, retainUnused, retryInterval"
+                - rule: "size(dyn(self)) <= (has(dyn(self).directory)?1:0)+(has(dyn(self).email)?1:0)+(has(dyn(self).ca)?1:0)+(has(dyn(self).eab)?1:0)+(has(dyn(self).challenge)?1:0)+(has(dyn(self).namespaceOrders)?1:0)+(has(dyn(self).namespaceWindow)?1:0)+(has(dyn(self).retryInterval)?1:0)+(has(dyn(self).retainUnused)?1:0)+(has(dyn(self).dns)?1:0)+(has(dyn(self).profile)?1:0)+(has(dyn(self).fallback)?1:0)+(has(dyn(self).checkHosts)?1:0)+(has(dyn(self).accountOrders)?1:0)+(has(dyn(self).accountWindow)?1:0)+(has(dyn(self).issuers)?1:0)"
+                  message: "has an unknown field; expected only accountOrders, accountWindow, ca, challenge, checkHosts, directory, dns, eab, email, fallback, issuers, namespaceOrders, namespaceWindow, profile, retainUnused, retryInterval"
                 properties:
                   directory: {"description": "The https:// URL of the CA's ACME directory, or a name such as `letsencrypt`. Required.", "type": "string"}
                   email: {"description": "The contact address of the account. Default: none.", "type": "string"}
@@ -1205,6 +1219,65 @@ spec:
                       message: "expected a duration such as 500ms or 1h30m"
                     - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1000ms') && duration(self) <= duration('2592000000ms')"
                       message: "expected 1s to 30d"
+                  issuers:
+                    type: "array"
+                    description: "Further CAs, each of which gets the orders for its own names. Default: none. Up to 8 entries."
+                    items:
+                      type: "object"
+                      x-kubernetes-preserve-unknown-fields: true
+                      x-kubernetes-validations:
+                      - rule: "size(dyn(self)) <= (has(dyn(self).name)?1:0)+(has(dyn(self).names)?1:0)+(has(dyn(self).namespaces)?1:0)+(has(dyn(self).directory)?1:0)+(has(dyn(self).ca)?1:0)+(has(dyn(self).eab)?1:0)+(has(dyn(self).profile)?1:0)"
+                        message: "has an unknown field; expected only ca, directory, eab, name, names, namespaces, profile"
+                      properties:
+                        name: {"description": "A unique name, by which a Certificate selects the CA. Required.", "type": "string"}
+                        names:
+                          type: "array"
+                          description: "The domains, with their subdomains, and the CIDRs that this CA signs. The CA of `acme.directory` gets no order for them. Required. Up to 64 entries."
+                          items: {"type": "string"}
+                          maxItems: 64
+                        namespaces:
+                          type: "array"
+                          description: "Namespaces that may use this CA. Default: all. Up to 4,096 entries."
+                          items: {"type": "string"}
+                          maxItems: 4096
+                        directory: {"description": "The https:// URL of the CA's ACME directory, or a name such as `letsencrypt`. Required.", "type": "string"}
+                        ca:
+                          description: "PEM certificates that verify the ACME server. Default: the system's trust store. Give text, or `secretKeyRef`."
+                          x-kubernetes-preserve-unknown-fields: true
+                          properties:
+                            secretKeyRef:
+                              type: "object"
+                              description: "The key of a Secret that holds the value."
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                name: {"type": "string", "description": "The name of the Secret."}
+                                namespace: {"type": "string", "description": "The namespace of the Secret."}
+                                key: {"type": "string", "description": "The key in the Secret's data."}
+                              required: ["name", "namespace", "key"]
+                        eab:
+                          description: "External account binding, for CAs that require it. Default: none."
+                          type: "object"
+                          x-kubernetes-preserve-unknown-fields: true
+                          x-kubernetes-validations:
+                          - rule: "size(dyn(self)) <= (has(dyn(self).keyId)?1:0)+(has(dyn(self).hmacKey)?1:0)"
+                            message: "has an unknown field; expected only hmacKey, keyId"
+                          properties:
+                            keyId: {"description": "The key identifier from the CA. Required.", "type": "string"}
+                            hmacKey:
+                              description: "The MAC key from the CA, in base64url. It is never shown. Give text, or `secretKeyRef`."
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                secretKeyRef:
+                                  type: "object"
+                                  description: "The key of a Secret that holds the value."
+                                  x-kubernetes-preserve-unknown-fields: true
+                                  properties:
+                                    name: {"type": "string", "description": "The name of the Secret."}
+                                    namespace: {"type": "string", "description": "The namespace of the Secret."}
+                                    key: {"type": "string", "description": "The key in the Secret's data."}
+                                  required: ["name", "namespace", "key"]
+                        profile: {"description": "A certificate profile of this CA. Default: the CA's.", "type": "string"}
+                    maxItems: 8
               encryptForwarding: {"description": "Encrypts plain HTTP and TCP traffic that a node forwards to an owner. Default: false.", "type": "boolean"}
               blockCrashingRoutes: {"description": "Blocks a route for five minutes once it has crashed nodes three times in five minutes. Default: true.", "type": "boolean"}
               forgetDeadMembersAfter:
@@ -1318,8 +1391,8 @@ spec:
                 type: "object"
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - rule: "size(dyn(self)) <= (has(dyn(self).names)?1:0)+(has(dyn(self).namespaces)?1:0)+(has(dyn(self).lifetime)?1:0)+(has(dyn(self).root)?1:0)+(has(dyn(self).nextRoot)?1:0)"
-                  message: "has an unknown field; expected only lifetime, names, namespaces, nextRoot, root"
+                - rule: "size(dyn(self)) <= (has(dyn(self).names)?1:0)+(has(dyn(self).namespaces)?1:0)+(has(dyn(self).lifetime)?1:0)+(has(dyn(self).root)?1:0)+(has(dyn(self).nextRoot)?1:0)+(has(dyn(self).intermediates)?1:0)"
+                  message: "has an unknown field; expected only intermediates, lifetime, names, namespaces, nextRoot, root"
                 properties:
                   names:
                     type: "array"
@@ -1342,6 +1415,19 @@ spec:
                       message: "expected 10s to 365d"
                   root: {"description": "The number of the root that signs. Another number selects another key, which clients must trust. Default: 1. Range: 1 to 1,000.", "type": "integer", "minimum": 1, "maximum": 1000}
                   nextRoot: {"description": "The number of a root that `skeinctl ca` includes already, so that clients can trust it before it signs. Default: none. Range: 1 to 1,000.", "type": "integer", "minimum": 1, "maximum": 1000}
+                  intermediates:
+                    description: "CA certificates that a company's CA has issued for the signing requests of `skeinctl ca --request`, each with its chain as PEM. Default: the CA is its own root. Up to 4 entries. Give text, or `secretKeyRef`."
+                    x-kubernetes-preserve-unknown-fields: true
+                    properties:
+                      secretKeyRef:
+                        type: "object"
+                        description: "The key of a Secret that holds the value."
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          name: {"type": "string", "description": "The name of the Secret."}
+                          namespace: {"type": "string", "description": "The namespace of the Secret."}
+                          key: {"type": "string", "description": "The key in the Secret's data."}
+                        required: ["name", "namespace", "key"]
               alerts:
                 description: "When problems become incidents, and where those are sent. Default: they are kept, and not sent."
                 type: "object"
