@@ -104,15 +104,6 @@ MUST_CHECK int tls_cert_generate(const char *const *names, size_t count, char **
 MUST_CHECK int tls_challenge_generate(const char *host, const char *key_authorization,
                                       char **ret_chain, char **ret_key, struct err_info *err);
 
-/* A new ECDSA P-256 key and its signing request. Release both with mem_free. */
-struct tls_request {
-    char *key; /* PEM */
-    uint8_t *der;
-    size_t der_len;
-};
-MUST_CHECK int tls_request_generate(const char *host, struct tls_request *ret_request,
-                                    struct err_info *err);
-
 void tls_cert_ref(struct tls_cert *cert);
 void tls_cert_unref(struct tls_cert *cert); /* NULL is accepted */
 

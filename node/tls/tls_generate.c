@@ -25,9 +25,10 @@ struct certificate_plan {
     const char *const *names;
     size_t name_count;
     long lifetime_s;
-    const char *key;               /* PEM, instead of a new key */
-    const char *key_authorization; /* for TLS-ALPN-01 */
-    const char *constraints;       /* makes it a root */
+    const char *key;                  /* PEM, instead of a new key */
+    const struct tls_leaf_spec *leaf; /* selects the type of a new key; default: P-256 */
+    const char *key_authorization;    /* for TLS-ALPN-01 */
+    const char *constraints;          /* makes it a root */
     X509 *issuer;
     EVP_PKEY *issuer_key;
 };
@@ -64,14 +65,35 @@ static char *alternative_name(const char *name)
     return mem_printf("%s:%s", tls_is_address(name) ? "IP" : "DNS", name);
 }
 
+/* The caller deinitializes `out`. */
+static void list_alternative_names(const char *const *names, size_t count, struct buf *out)
+{
+    buf_init(out, NAMES_TEXT_MAX);
+    for (size_t i = 0; i < count; i++) {
+        char *name = alternative_name(names[i]);
+        buf_printf(out, "%s%s", i == 0 ? "" : ",", name);
+        mem_free(name);
+    }
+}
+
+static EVP_PKEY *new_key(const struct tls_leaf_spec *leaf)
+{
+    if (leaf != NULL && leaf->curve == NULL) {
+        return EVP_PKEY_Q_keygen(NULL, NULL, "RSA", leaf->rsa_bits);
+    }
+    return EVP_PKEY_Q_keygen(NULL, NULL, "EC", leaf != NULL ? leaf->curve : "P-256");
+}
+
 static bool add_usage(X509 *x509, X509 *issuer, const struct certificate_plan *plan)
 {
     bool is_root = plan->constraints != NULL;
-    bool good =
-        add_extension(x509, issuer, NID_basic_constraints,
-                      is_root ? "critical,CA:TRUE,pathlen:0" : "critical,CA:FALSE") &&
-        add_extension(x509, issuer, NID_key_usage,
-                      is_root ? "critical,keyCertSign,cRLSign" : "critical,digitalSignature");
+    const char *usage = plan->leaf != NULL && plan->leaf->curve == NULL
+                            ? "critical,digitalSignature,keyEncipherment"
+                            : "critical,digitalSignature";
+    bool good = add_extension(x509, issuer, NID_basic_constraints,
+                              is_root ? "critical,CA:TRUE,pathlen:0" : "critical,CA:FALSE") &&
+                add_extension(x509, issuer, NID_key_usage,
+                              is_root ? "critical,keyCertSign,cRLSign" : usage);
     if (!is_root && plan->issuer == NULL) {
         return good;
     }
@@ -90,12 +112,7 @@ static bool add_to_subject(X509_NAME *subject, const char *field, const char *te
 static bool fill(X509 *x509, EVP_PKEY *key, const struct certificate_plan *plan)
 {
     struct buf alternatives;
-    buf_init(&alternatives, NAMES_TEXT_MAX);
-    for (size_t i = 0; i < plan->name_count; i++) {
-        char *name = alternative_name(plan->names[i]);
-        buf_printf(&alternatives, "%s%s", i == 0 ? "" : ",", name);
-        mem_free(name);
-    }
+    list_alternative_names(plan->names, plan->name_count, &alternatives);
     X509 *issuer = plan->issuer != NULL ? plan->issuer : x509;
     X509_NAME *subject = X509_get_subject_name(x509);
     long skew_s = MIN(plan->lifetime_s / 10, (long)CLOCK_SKEW_S);
@@ -150,7 +167,7 @@ static int generate(const struct certificate_plan *plan, char **ret_chain, char 
                     struct err_info *err)
 {
     tls_err_clear();
-    EVP_PKEY *key = plan->key != NULL ? read_key(plan->key) : EVP_EC_gen("P-256");
+    EVP_PKEY *key = plan->key != NULL ? read_key(plan->key) : new_key(plan->leaf);
     X509 *x509 = X509_new();
     BIO *chain = BIO_new(BIO_s_mem()), *secret = BIO_new(BIO_s_secmem());
     bool good =
@@ -235,14 +252,15 @@ int tls_root_generate(const struct tls_root_spec *spec, char **ret_chain, char *
     return rc;
 }
 
-int tls_leaf_generate(const struct tls_cert_source *root, const char *host, long lifetime_s,
-                      char **ret_chain, char **ret_key, struct err_info *err)
+int tls_leaf_generate(const struct tls_cert_source *root, const struct tls_leaf_spec *spec,
+                      long lifetime_s, char **ret_chain, char **ret_key, struct err_info *err)
 {
     char no_passphrase[] = "";
     BIO *bio = BIO_new_mem_buf(root->chain, -1);
     const struct certificate_plan plan = {
-        .names = &host,
-        .name_count = 1,
+        .names = spec->hosts,
+        .name_count = spec->host_count,
+        .leaf = spec,
         .lifetime_s = lifetime_s,
         .issuer = bio != NULL ? PEM_read_bio_X509(bio, NULL, NULL, no_passphrase) : NULL,
         .issuer_key = read_key(root->key)};
@@ -255,10 +273,12 @@ int tls_leaf_generate(const struct tls_cert_source *root, const char *host, long
     return rc;
 }
 
-static bool fill_request(X509_REQ *request, EVP_PKEY *key, const char *host)
+static bool fill_request(X509_REQ *request, EVP_PKEY *key, const struct tls_leaf_spec *spec)
 {
-    char *name = alternative_name(host);
-    X509_EXTENSION *ext = X509V3_EXT_conf_nid(NULL, NULL, NID_subject_alt_name, name);
+    const char *host = spec->hosts[0];
+    struct buf names;
+    list_alternative_names(spec->hosts, spec->host_count, &names);
+    X509_EXTENSION *ext = X509V3_EXT_conf_nid(NULL, NULL, NID_subject_alt_name, names.data);
     X509_EXTENSIONS *list = NULL;
     bool good = ext != NULL && X509v3_add_ext(&list, ext, -1) != NULL &&
                 X509_REQ_add_extensions(request, list) == 1 &&
@@ -268,18 +288,19 @@ static bool fill_request(X509_REQ *request, EVP_PKEY *key, const char *host)
                 X509_REQ_sign(request, key, EVP_sha256()) > 0;
     sk_X509_EXTENSION_pop_free(list, X509_EXTENSION_free);
     X509_EXTENSION_free(ext);
-    mem_free(name);
+    buf_deinit(&names);
     return good;
 }
 
-int tls_request_generate(const char *host, struct tls_request *ret_request, struct err_info *err)
+int tls_request_generate(const struct tls_leaf_spec *spec, struct tls_request *ret_request,
+                         struct err_info *err)
 {
     tls_err_clear();
-    EVP_PKEY *key = EVP_EC_gen("P-256");
+    EVP_PKEY *key = new_key(spec);
     X509_REQ *request = X509_REQ_new();
     BIO *secret = BIO_new(BIO_s_secmem());
     bool good = key != NULL && request != NULL && secret != NULL &&
-                fill_request(request, key, host) &&
+                fill_request(request, key, spec) &&
                 PEM_write_bio_PKCS8PrivateKey(secret, key, NULL, NULL, 0, NULL, NULL) == 1;
     unsigned char *der = NULL;
     int len = good ? i2d_X509_REQ(request, &der) : 0;

@@ -9,6 +9,7 @@
 #include "proto/compact.h"
 #include "proto/fault.h"
 #include "proto/fields.h"
+#include "proto/validate/acme.h"
 #include "proto/validate/acme_dns.h"
 #include "proto/validate/alerts.h"
 #include "proto/validate/listener.h"

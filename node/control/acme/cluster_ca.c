@@ -177,7 +177,9 @@ static void sign(struct acme_job *job)
     char *chain = NULL;
     char *key = NULL;
     struct err_info err = {0};
-    int rc = tls_leaf_generate(&source, job->host, (long)(lifetime_ms / 1000), &chain, &key, &err);
+    const char *host = job->host;
+    const struct tls_leaf_spec spec = {.hosts = &host, .host_count = 1, .curve = "P-256"};
+    int rc = tls_leaf_generate(&source, &spec, (long)(lifetime_ms / 1000), &chain, &key, &err);
     if (rc == RC_OK) {
         const struct tls_cert_source leaf = {.chain = chain, .key = key};
         rc = job_store_certificate(job, text_at(root, "id"), &leaf, finish_signing, &err);

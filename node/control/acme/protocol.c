@@ -9,7 +9,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/tls/crypto.h"
-#include "node/tls/tls_cert.h"
+#include "node/tls/tls_authority.h"
 #include "proto/codec/scalar.h"
 
 enum {
@@ -136,7 +136,8 @@ static bool create_order(struct acme_session *session, json_t *record)
     }
     struct err_info err = {0};
     struct tls_request request;
-    if (tls_request_generate(host, &request, &err) != RC_OK) {
+    const struct tls_leaf_spec spec = {.hosts = &host, .host_count = 1, .curve = "P-256"};
+    if (tls_request_generate(&spec, &request, &err) != RC_OK) {
         return session_fail(session, ACME_REJECTED, "%s", err.text);
     }
     char *csr = base64url_encode(request.der, request.der_len);

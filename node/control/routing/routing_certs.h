@@ -28,6 +28,7 @@ struct cert {
     const struct object *object; /* NULL: missing */
     struct tls_cert *tls;        /* NULL: missing, or cannot be used */
     char *fault;                 /* why it cannot be used; NULL: it can, or is missing */
+    struct tls_cert *issued;     /* for spec.request; it counts as a user */
     bool was_valid;              /* when its users were last marked */
     struct cert_name *names;     /* that it is found by */
     size_t name_count;
@@ -96,6 +97,9 @@ struct certs {
 
 /* An object came, changed or went. */
 void certs_change(struct routing *routing, const struct object *now, const struct object *before);
+
+/* Sets what the cluster has obtained for a Certificate with spec.request. NULL removes it. */
+void certs_set_issued(struct routing *routing, const char *id, const struct tls_cert_source *pair);
 
 /* Find or make; one user more, or less. NULL is accepted by certs_release. */
 struct cert *certs_use(struct routing *routing, const char *id);
