@@ -123,6 +123,7 @@ const struct kind kinds[] = {
      .validate = validate_settings,
      .secrets = "spec.tracing.headers spec.acme.eab.hmacKey spec.acme.dns[].rfc2136.secret "
                 "spec.acme.dns[].webhook.authorization spec.acme.fallback.eab.hmacKey "
+                "spec.acme.issuers[].eab.hmacKey "
                 "spec.alerts.webhooks[].url spec.alerts.webhooks[].authorization "
                 "spec.alerts.heartbeat.url spec.headers.request[].secretValue "
                 "spec.headers.response[].secretValue",

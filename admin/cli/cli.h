@@ -261,6 +261,7 @@ int cmd_explain(struct cli *cli);
 /* What a dry run of Shards would move; NULL is accepted. */
 void cli_print_moves(struct cli *cli, const json_t *moves);
 int cmd_conflicts(struct cli *cli);  /* cmd_conflicts.c */
+int cmd_renew(struct cli *cli);      /* cmd_renew.c */
 int cmd_ca(struct cli *cli);         /* cmd_ca.c */
 int cmd_tickets(struct cli *cli);    /* cmd_tickets.c */
 int cmd_vip(struct cli *cli);        /* cmd_vip.c */

@@ -24,6 +24,8 @@ static const struct special_option {
      "Update an existing Route and Backend, and keep their other fields."},
     {"expose", OPTION_TIMEOUT, "--timeout SPAN",
      "How long to wait for the certificate. Default: `5m`."},
+    {"renew", OPTION_TIMEOUT, "--timeout SPAN",
+     "How long to wait for the certificate. Default: `5m`."},
     {"create", OPTION_CERT, "--cert FILE", "The certificate chain (PEM) to store."},
     {"create", OPTION_KEY, "--key FILE", "Its private key (PEM)."},
     {"create", OPTION_FORCE, "--force",

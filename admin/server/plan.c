@@ -344,7 +344,7 @@ static bool lacks_private_key(const struct kind *kind, const struct object_messa
         return false;
     }
     const Skein__CertificateSpec *spec = (const void *)message->spec;
-    bool lacks = spec->key == NULL;
+    bool lacks = spec->key == NULL && (spec->request == NULL || spec->chain != NULL);
     for (size_t i = 0; i < spec->n_also; i++) {
         lacks |= spec->also[i]->key == NULL;
     }

@@ -24,6 +24,7 @@ struct tls_leaf_spec {
     size_t host_count;
     const char *curve; /* of the new key, such as "P-256"; NULL for RSA */
     size_t rsa_bits;
+    const char *key; /* for tls_leaf_generate, instead of a new key; may be NULL */
 };
 
 /* A new key and its signing request. Release both with mem_free. */

@@ -261,6 +261,7 @@ int tls_leaf_generate(const struct tls_cert_source *root, const struct tls_leaf_
         .names = spec->hosts,
         .name_count = spec->host_count,
         .leaf = spec,
+        .key = spec->key,
         .lifetime_s = lifetime_s,
         .issuer = bio != NULL ? PEM_read_bio_X509(bio, NULL, NULL, no_passphrase) : NULL,
         .issuer_key = read_key(root->key)};

@@ -7,7 +7,10 @@
 #include "node/base/mem.h"
 #include "proto/compat/unknown.h"
 #include "proto/validate/acme_dns.h"
+#include "proto/validate/ca_names.h"
+#include "proto/validate/certificate_request.h"
 #include "proto/validate/checks.h"
+#include "proto/validate/cluster_ca.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -43,7 +46,8 @@ const struct acme_ca *acme_ca_find(const char *text)
 
 const char *acme_issuer(const struct object *object)
 {
-    if (object == NULL || object->kind->descriptor != &skein__certificate__descriptor) {
+    if (object == NULL || object->kind->descriptor != &skein__certificate__descriptor ||
+        certificate_request_of(object) != NULL) {
         return NULL;
     }
     const Skein__Metadata *metadata = object->message->metadata;
@@ -72,6 +76,13 @@ const char *acme_host_error(const char *host)
         return "the host must be an IP address, or a DNS name without underscores";
     }
     return NULL;
+}
+
+bool acme_wildcard_covers(const char *wildcard, const char *host)
+{
+    const char *suffix = strchr(host, '.');
+    return wildcard[0] == '*' && host[0] != '*' && suffix != NULL &&
+           strcmp(suffix, wildcard + 1) == 0;
 }
 
 static size_t base64url_span(const char *text)
@@ -169,11 +180,29 @@ static void check_ca(struct faults *faults, const Skein__Acme *acme)
     }
 }
 
-Skein__Acme acme_for_ca(const Skein__Acme *acme, bool is_fallback)
+size_t acme_default_ca_count(const Skein__Acme *acme)
+{
+    return acme->fallback != NULL ? 2 : 1;
+}
+
+size_t acme_ca_count(const Skein__Acme *acme)
+{
+    return acme != NULL ? acme_default_ca_count(acme) + acme->n_issuers : 0;
+}
+
+Skein__Acme acme_for_ca(const Skein__Acme *acme, size_t number)
 {
     Skein__Acme view = *acme;
     view.fallback = NULL;
-    if (is_fallback) {
+    view.issuers = NULL;
+    view.n_issuers = 0;
+    if (number >= acme_default_ca_count(acme)) {
+        const Skein__AcmeIssuer *issuer = acme->issuers[number - acme_default_ca_count(acme)];
+        view.directory = issuer->directory;
+        view.ca = issuer->ca;
+        view.eab = issuer->eab;
+        view.profile = issuer->profile;
+    } else if (number == 1) {
         view.directory = acme->fallback->directory;
         view.ca = acme->fallback->ca;
         view.eab = acme->fallback->eab;
@@ -182,10 +211,34 @@ Skein__Acme acme_for_ca(const Skein__Acme *acme, bool is_fallback)
     return view;
 }
 
+static void check_issuer(struct faults *faults, const Skein__Acme *acme, size_t number)
+{
+    const Skein__AcmeIssuer *issuer = acme->issuers[number];
+    const char *name = issuer->name;
+    size_t mark = faults_enter_item(faults, "issuers", number);
+    if (name == NULL) {
+        fault_field(faults, "name", "is missing");
+    } else if (strcmp(name, DEFAULT_ISSUER) == 0 || strcmp(name, CLUSTER_CA_ISSUER) == 0) {
+        fault_field(faults, "name", "is the name of a built-in issuer");
+    } else {
+        issuer_name_check(faults, "name", name);
+    }
+    for (size_t i = 0; name != NULL && i < number; i++) {
+        if (acme->issuers[i]->name != NULL && strcmp(acme->issuers[i]->name, name) == 0) {
+            fault_field(faults, "name", "is also the name of issuers[%zu]", i);
+        }
+    }
+    ca_names_check(faults, issuer->names, issuer->n_names);
+    ca_namespaces_check(faults, issuer->namespaces, issuer->n_namespaces);
+    const Skein__Acme view = acme_for_ca(acme, acme_default_ca_count(acme) + number);
+    check_ca(faults, &view);
+    faults_leave(faults, mark);
+}
+
 static void check_fallback(struct faults *faults, const Skein__Acme *acme)
 {
     size_t mark = faults_enter(faults, "fallback");
-    const Skein__Acme view = acme_for_ca(acme, true);
+    const Skein__Acme view = acme_for_ca(acme, 1);
     check_ca(faults, &view);
     if (view.directory != NULL && acme->directory != NULL) {
         const struct acme_ca *first = acme_ca_find(acme->directory);
@@ -212,6 +265,9 @@ void acme_check_settings(struct faults *faults, const Skein__Acme *acme)
     if (acme->fallback != NULL) {
         check_fallback(faults, acme);
     }
+    for (size_t i = 0; i < acme->n_issuers && i < ACME_NAMED_ISSUERS_MAX; i++) {
+        check_issuer(faults, acme, i);
+    }
     check_absent(faults, "accountWindow", acme->account_window != NULL && !acme->has_account_orders,
                  "without accountOrders");
     acme_dns_check(faults, acme);
@@ -224,13 +280,10 @@ static Skein__Acme *acme_of(const void *message)
     return spec != NULL ? spec->acme : NULL;
 }
 
-/* The binding of the first CA has the number 0, and that of the fallback 1. */
 static Skein__AcmeEab *eab_of(const void *message, size_t number)
 {
     const Skein__Acme *acme = acme_of(message);
-    return acme != NULL && (number == 0 || acme->fallback != NULL)
-               ? acme_for_ca(acme, number == 1).eab
-               : NULL;
+    return number < acme_ca_count(acme) ? acme_for_ca(acme, number).eab : NULL;
 }
 
 static bool has_key(const Skein__AcmeEab *eab)
@@ -250,21 +303,26 @@ void settings_keep_secrets(ProtobufCMessage *now, const ProtobufCMessage *before
 {
     for (size_t i = 0; i < ACME_CAS_MAX; i++) {
         keep_key(eab_of(now, i), eab_of(before, i));
-        keep_key(eab_of(now, i), eab_of(before, 1 - i)); /* the CAs may have swapped places */
+        for (size_t j = 0; j < ACME_CAS_MAX; j++) { /* the CAs may have changed places */
+            keep_key(eab_of(now, i), eab_of(before, j));
+        }
     }
     acme_dns_keep_secrets(acme_of(now), acme_of(before));
 }
 
 ProtobufCMessage *settings_without_secrets(const ProtobufCMessage *message)
 {
-    if (!has_key(eab_of(message, 0)) && !has_key(eab_of(message, 1)) &&
-        !acme_dns_has_secrets(acme_of(message)) && !message_may_hide_secrets(message)) {
+    bool has_secrets = acme_dns_has_secrets(acme_of(message)) || message_may_hide_secrets(message);
+    for (size_t i = 0; i < acme_ca_count(acme_of(message)); i++) {
+        has_secrets |= has_key(eab_of(message, i));
+    }
+    if (!has_secrets) {
         return NULL;
     }
     ProtobufCMessage *copy = message_copy(message);
     message_blank_unknown(copy);
     acme_dns_wipe_secrets(acme_of(copy));
-    for (size_t i = 0; i < ACME_CAS_MAX; i++) {
+    for (size_t i = 0; i < acme_ca_count(acme_of(copy)); i++) {
         Skein__AcmeEab *eab = eab_of(copy, i);
         if (has_key(eab)) {
             mem_wipe(eab->hmac_key, strlen(eab->hmac_key));

@@ -13,7 +13,7 @@
 #define ACME_NO_CA_TEXT    "Settings.acme is not set, and there is no default CA"
 #define ACME_NO_HTTPS_TEXT "this node has no HTTPS listener, so it cannot serve the certificate"
 
-enum { ACME_URL_MAX = 2048, ACME_CAS_MAX = 2, ACME_NAMED_ISSUERS_MAX = 8 };
+enum { ACME_URL_MAX = 2048, ACME_NAMED_ISSUERS_MAX = 8, ACME_CAS_MAX = 2 + ACME_NAMED_ISSUERS_MAX };
 
 /* A public CA whose name may stand for its URL. Objects store the URL, which every version reads.
  */
@@ -33,8 +33,15 @@ const struct acme_ca *acme_ca_find(const char *text);
 /* Returns the directory that issued a Certificate, or NULL for any other object. */
 const char *acme_issuer(const struct object *object);
 
-/* Returns the settings as if only one of the two CAs were configured. It borrows their fields. */
-Skein__Acme acme_for_ca(const Skein__Acme *acme, bool is_fallback);
+/* The CAs are numbered: that of `directory`, its fallback if there is one, and then `issuers`. */
+size_t acme_default_ca_count(const Skein__Acme *acme);
+size_t acme_ca_count(const Skein__Acme *acme);
+
+/* Returns the settings as if only one CA were configured. It borrows their fields. */
+Skein__Acme acme_for_ca(const Skein__Acme *acme, size_t number);
+
+/* Whether the first host is a wildcard whose certificate is valid for the second, an exact one. */
+bool acme_wildcard_covers(const char *wildcard, const char *host);
 
 /* Whether a route asks for a certificate from ACME or from the cluster CA. */
 bool acme_is_requested(const Skein__RouteSpec *spec);

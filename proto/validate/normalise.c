@@ -11,6 +11,8 @@
 #include "proto/header_secrets.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/acme_dns.h"
+#include "proto/validate/ca_names.h"
+#include "proto/validate/certificate_request.h"
 #include "proto/validate/cluster_ca.h"
 #include "proto/validate/private_keys.h"
 #include "proto/validate/route_auth.h"
@@ -158,6 +160,10 @@ static void normalise_settings(Skein__Settings *settings)
     if (acme != NULL && acme->fallback != NULL) {
         normalise_directory(&acme->fallback->directory);
     }
+    for (size_t i = 0; acme != NULL && i < acme->n_issuers; i++) {
+        normalise_directory(&acme->issuers[i]->directory);
+        ca_names_normalise(acme->issuers[i]->names, acme->issuers[i]->n_names);
+    }
     cluster_ca_normalise(settings->spec->cluster_ca);
     acme_dns_normalise(acme);
 }
@@ -171,7 +177,9 @@ void object_normalise(const struct kind *kind, ProtobufCMessage *message)
     }
     object_ensure_spec(object);
     if (kind->descriptor == &skein__certificate__descriptor) {
-        private_keys_split(((Skein__Certificate *)(void *)message)->spec);
+        Skein__CertificateSpec *spec = ((Skein__Certificate *)(void *)message)->spec;
+        private_keys_split(spec);
+        certificate_request_normalise(spec->request);
     }
     private_keys_remove(message, PEM_KEY_REMOVED);
     header_secrets_normalise(message);

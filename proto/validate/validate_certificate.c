@@ -10,6 +10,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/pem.h"
+#include "proto/validate/certificate_request.h"
 
 #include <string.h>
 
@@ -61,7 +62,11 @@ void validate_certificate(const ProtobufCMessage *message, struct faults *faults
         spec = &empty;
     }
     size_t mark = faults_enter(faults, "spec");
-    check_pair(faults, spec->chain, spec->key, spec->has_ocsp, spec->ocsp.len);
+    certificate_request_check(faults, spec->request);
+    if (spec->request == NULL || spec->chain != NULL || spec->key != NULL || spec->has_ocsp ||
+        spec->n_also > 0) {
+        check_pair(faults, spec->chain, spec->key, spec->has_ocsp, spec->ocsp.len);
+    }
     for (size_t i = 0; i < spec->n_also; i++) {
         const Skein__CertificatePair *pair = spec->also[i];
         size_t item = faults_enter_item(faults, "also", i);

@@ -107,9 +107,9 @@ static void check_tcp_tls(struct faults *faults, const Skein__RouteTls *tls)
     check_absent(faults, "http3", tls->has_http3, "in a TcpRoute");
     check_absent(faults, "connectionGroup", tls->connection_group != NULL, "in a TcpRoute");
     check_absent(faults, "clusterCa", tls->has_cluster_ca,
-                 "in a TcpRoute; name the Certificate of a Route instead");
+                 "in a TcpRoute; name a Certificate with spec.request instead");
     check_absent(faults, "acme", tls->has_acme,
-                 "in a TcpRoute, which has no host; name the Certificate of a Route");
+                 "in a TcpRoute, which has no host; name a Certificate with spec.request");
     bool custom = tls->profile == SKEIN__TLS_PROFILE__Custom;
     const char *why = "unless profile is Custom";
     check_absent(faults, "minVersion", !custom && tls->min_version != NULL, why);

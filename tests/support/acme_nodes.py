@@ -37,20 +37,29 @@ def certificate(name, leaf, **metadata):
             "spec": {"chain": Path(leaf.cert).read_text(), "key": Path(leaf.key).read_text()}}
 
 
-def reaches(node, name, state, message="", namespace="default"):
+def reaches(node, name, state, message="", namespace="default", kind="routes"):
     def check():
-        status = node.api.get("routes", name, namespace)["status"]["acme"]
+        status = node.api.get(kind, name, namespace)["status"]["acme"]
         assert status["state"] == state and message in status.get("message", ""), status
         return status
 
     return until(check, f"{name} is {state}", 60)
 
 
+def request(name, *hosts, namespace="default", **fields):
+    return {"kind": "Certificate", "metadata": {"namespace": namespace, "name": name},
+            "spec": {"request": {"hosts": hosts, **fields}}}
+
+
+def await_request(node, name, state, message="", namespace="default"):
+    return reaches(node, name, state, message, namespace, "certificates")
+
+
 def seconds(text):
     return datetime.fromisoformat(text).timestamp()
 
 
-def handshake(node, host, root=None, alpn="http/1.1", port=None):
+def handshake(node, host, root=None, alpn="http/1.1", port=None, ip="127.0.0.1"):
     """The certificate that a node serves, verified if there is a root."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if root:
@@ -58,7 +67,7 @@ def handshake(node, host, root=None, alpn="http/1.1", port=None):
     else:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols([alpn])
-    address = ("127.0.0.1", port or node.https_port)
+    address = (ip, port or node.https_port)
     with context.wrap_socket(socket.create_connection(address, 30), server_hostname=host) as tls:
         assert tls.selected_alpn_protocol() == alpn
         return tls.getpeercert(True)

@@ -488,7 +488,8 @@ int cmd_expose(struct cli *cli)
                                    starts_site(cli, &site));
     }
     if (code == CLI_OK && has_option(cli, OPTIONS_ISSUER) && !has_option(cli, OPTION_DRY_RUN)) {
-        code = expose_acme_wait(cli, site.host, site.name);
+        const struct order_watch watch = {.kind = "Route", .name = site.name, .host = site.host};
+        code = order_wait(cli, &watch);
     }
     json_decref(documents);
     json_decref(site.endpoints);

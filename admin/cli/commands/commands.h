@@ -111,7 +111,17 @@ int expose_acme_prepare(struct cli *cli, const char *host, json_t *documents);
 /* Fails if the response of a dry run shows that no certificate could be ordered or served. */
 int expose_acme_check(struct cli *cli, const json_t *response);
 
-/* Follows the Route until it has its certificate, the order fails, or --timeout passes. */
-int expose_acme_wait(struct cli *cli, const char *host, const char *name);
+/* A Route or Certificate whose status.acme shows an order. */
+struct order_watch {
+    const char *kind;
+    const char *name;
+    const char *host;     /* for messages */
+    const char *replaced; /* of a Certificate, the fingerprint that must change; otherwise NULL */
+};
+
+int order_read_timeout(struct cli *cli, uint64_t *ret_ms);
+
+/* Returns when the certificate is issued, the order fails, or --timeout passes. */
+int order_wait(struct cli *cli, const struct order_watch *watch);
 
 #endif

@@ -1,29 +1,15 @@
 /*
- * expose --acme and --cluster-ca: names the ACME CA in Settings if they have none, and waits for
- * the certificate.
+ * expose --acme and --cluster-ca: names the ACME CA in Settings if they have none, and checks
+ * that the host can get a certificate.
  */
 #include "admin/cli/commands/commands.h"
 
-#include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
-#include "proto/codec/scalar.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/acme_dns.h"
 
 #include <fnmatch.h>
 #include <string.h>
-#include <time.h>
-
-enum { WAIT_MS = 300000, POLL_NS = 200000000 };
-
-static int read_timeout(struct cli *cli, uint64_t *ret_ms)
-{
-    struct err_info err = {0};
-    *ret_ms = WAIT_MS;
-    return cli->args.timeout == NULL || duration_parse(cli->args.timeout, ret_ms, &err) == RC_OK
-               ? CLI_OK
-               : cli_fail(cli, CLI_USAGE, "--timeout: %s", err.text);
-}
 
 static bool is_private_address(const char *host)
 {
@@ -148,7 +134,7 @@ int expose_acme_prepare(struct cli *cli, const char *host, json_t *documents)
     }
     uint64_t timeout_ms;
     json_t *index = NULL;
-    int code = read_timeout(cli, &timeout_ms);
+    int code = order_read_timeout(cli, &timeout_ms);
     code = code != CLI_OK ? code : cli_get(cli, "/v1", &index);
     bool is_admin =
         text_at_is(index, "user.role", "admin") && text_at_is(index, "user.namespace", "");
@@ -198,64 +184,4 @@ int expose_acme_check(struct cli *cli, const json_t *response)
         }
     }
     return CLI_OK;
-}
-
-/* Returns an exit code, or -1 while the order is under way. */
-static int judge_order(struct cli *cli, const char *host, const json_t *acme)
-{
-    const char *state = text_at(acme, "state");
-    if (strcmp(state, "Issued") == 0) {
-        (void)fprintf(cli_is_text(cli) ? cli->out : cli->err,
-                      "Certificate %s/%s issued, valid until %s\n", cli_namespace(cli),
-                      text_at(acme, "certificate"), text_at(acme, "notAfter"));
-        return CLI_OK;
-    }
-    if (strcmp(state, "Blocked") == 0) {
-        return cli_fail(cli, CLI_REFUSED, "the route is stored, but %s gets no certificate: %s",
-                        host, text_at(acme, "message"));
-    }
-    if (strcmp(state, "Failed") != 0 || text_at_is(acme, "nextAttempt", "")) {
-        return -1; /* without a delay, the node is trying the other type of challenge */
-    }
-    const char *need = text_at_is(acme, "dnsProvider", "")
-                           ? "reach the cluster under that name on port 80 or 443"
-                           : "see the TXT record that the DNS provider writes";
-    return cli_fail(cli, CLI_REFUSED,
-                    "the route is stored, but %s has no certificate yet: %s\n"
-                    "  The cluster must reach the CA, and the CA must %s.\n"
-                    "  Skein tries again at %s.",
-                    host, text_at(acme, "message"), need, text_at(acme, "nextAttempt"));
-}
-
-int expose_acme_wait(struct cli *cli, const char *host, const char *name)
-{
-    uint64_t timeout_ms;
-    int code = read_timeout(cli, &timeout_ms);
-    if (code != CLI_OK || timeout_ms == 0) {
-        return code;
-    }
-    (void)fflush(cli->out);
-    (void)fprintf(cli->err, "waiting for the certificate of %s; Ctrl-C leaves the order running\n",
-                  host);
-    (void)fflush(cli->err);
-    for (uint64_t start_ms = time_mono_ms();;) {
-        json_t *route = NULL;
-        (void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
-        code = create_fetch(cli, "Route", name, &route);
-        const json_t *acme = value_at(route, "status.acme");
-        if (code == CLI_OK) {
-            code = route != NULL ? judge_order(cli, host, acme)
-                                 : cli_fail(cli, CLI_REFUSED, "Route %s was deleted", name);
-        }
-        if (code < 0 && time_mono_ms() - start_ms >= timeout_ms) {
-            code = cli_fail(cli, CLI_REFUSED,
-                            "timed out, and the order continues (%s); see skeinctl describe route "
-                            "%s -n %s",
-                            text_at_or(acme, "message", "pending"), name, cli_namespace(cli));
-        }
-        json_decref(route);
-        if (code >= 0) {
-            return code;
-        }
-    }
 }

@@ -18,16 +18,36 @@ enum { JOB_TICK_MS = 10, BACKLOG_TICK_MS = 1, ELECTION_INTERVAL_MS = 100 };
 
 /* ---- following changes ---- */
 
-static void set_issuer(struct acme_issuer *issuer, Skein__Acme config)
+static void set_issuer(struct acme *acme, size_t number)
 {
+    struct acme_issuer *issuer = &acme->issuers[number];
+    const Skein__Acme config = acme_for_ca(acme->config, number);
+    size_t defaults = acme_default_ca_count(acme->config);
+    bool is_named = number >= defaults;
+    issuer->name = is_named ? acme->config->issuers[number - defaults]->name : NULL;
+    issuer->first = is_named ? issuer : acme->issuers;
+    issuer->alternatives = is_named ? 1 : defaults;
     /* A binding cannot be changed, so another key identifier needs another account. */
     char *identity =
-        mem_printf("%s %s", config.directory,
-                   config.eab != NULL && config.eab->key_id != NULL ? config.eab->key_id : "");
-    acme_digest(identity, strlen(identity), issuer->digest);
+        mem_printf("%s %s%s%s", config.directory,
+                   config.eab != NULL && config.eab->key_id != NULL ? config.eab->key_id : "",
+                   issuer->name != NULL ? " " : "", issuer->name != NULL ? issuer->name : "");
+    char digest[ACME_DIGEST_SIZE];
+    acme_digest(identity, strlen(identity), digest);
+    memcpy(issuer->digest, digest, sizeof(digest));
     mem_free(identity);
-    (void)snprintf(issuer->account_id, ACME_ID_SIZE, "account/%s", issuer->digest);
+    (void)snprintf(issuer->account_id, ACME_ID_SIZE, "account/%s", digest);
     issuer->config = config;
+}
+
+/* A row from a peer or a disk has not been validated. */
+static bool is_complete(const Skein__Acme *config)
+{
+    bool complete = config != NULL && acme_ca_count(config) <= ACME_CAS_MAX;
+    for (size_t i = 0; complete && i < acme_ca_count(config); i++) {
+        complete = acme_for_ca(config, i).directory != NULL;
+    }
+    return complete;
 }
 
 static void set_config(struct acme *acme, const struct object *settings)
@@ -41,7 +61,7 @@ static void set_config(struct acme *acme, const struct object *settings)
     acme->config = NULL;
     acme->issuer_count = 0;
     acme->config_digest[0] = acme->issuers[0].account_id[0] = '\0';
-    if (config == NULL || config->directory == NULL) {
+    if (!is_complete(config)) {
         return;
     }
     acme->config = config;
@@ -50,9 +70,9 @@ static void set_config(struct acme *acme, const struct object *settings)
     acme_digest(packed, len, acme->config_digest);
     mem_wipe(packed, len);
     mem_free(packed);
-    acme->issuer_count = config->fallback != NULL && config->fallback->directory != NULL ? 2 : 1;
+    acme->issuer_count = acme_ca_count(config);
     for (size_t i = 0; i < acme->issuer_count; i++) {
-        set_issuer(&acme->issuers[i], acme_for_ca(config, i == 1));
+        set_issuer(acme, i);
         if (strcmp(previous_digest, acme->config_digest) != 0) {
             acme->issuers[i].renewal_pause_end_ms = acme->issuers[i].renewal_outages = 0;
         }
@@ -67,7 +87,7 @@ static void certificate_changed(struct acme *acme, const char *name)
     if (base != NULL || exact != NULL) {
         char *host = base != NULL ? mem_printf("*.%s", base) : mem_strdup(exact);
         acme_host_touch(acme, host, NULL);
-        change_mark(host);
+        change_mark(base != NULL ? CHANGE_ACME : host); /* a wildcard may cover any route */
         mem_free(host);
     }
 }
@@ -89,6 +109,7 @@ static void acme_object_changed(void *self, const struct objects_change *change)
         acme_route_changed(acme, object->id, change->now != NULL ? route_spec(object) : NULL);
     } else if (object->kind->descriptor == &skein__certificate__descriptor) {
         certificate_changed(acme, object->message->metadata->name);
+        acme_request_changed(acme, change);
     }
 }
 
@@ -102,12 +123,17 @@ static void acme_row_changed(void *self, const struct row *row, const struct row
         strcmp(id, acme->uncharged->record_id) == 0) {
         acme->uncharged = NULL; /* before slow peers confirm the write */
     }
-    const char *key = record_key(id, id[0] == 'h' ? "host/" : "renewal/");
+    const char *key = record_key(id, ACME_ISSUED_PREFIX);
+    if (key != NULL) {
+        acme_issued_changed(acme, id);
+    } else {
+        key = record_key(id, id[0] == 'h' ? "host/" : "renewal/");
+    }
     char *slash = strrchr(id, '/');
     if (key != NULL && slash > key) {
         *slash = '\0';
         acme_host_touch(acme, slash + 1, key);
-        change_mark(slash + 1);
+        change_mark(slash[1] == '*' || slash[1] == ACME_REQUEST_MARK ? CHANGE_ACME : slash + 1);
         return;
     }
     if (strcmp(id, ACME_REACHABLE_ID) == 0) {
@@ -235,6 +261,11 @@ static bool add_loaded(void *acme, const struct object *object)
     return true;
 }
 
+static bool add_request(void *acme, const struct object *object)
+{
+    return certificate_request_of(object) == NULL || add_loaded(acme, object);
+}
+
 static int acme_new(struct control *control, struct err_info *err UNUSED)
 {
     struct acme *acme = mem_new(sizeof(*acme));
@@ -245,7 +276,9 @@ static int acme_new(struct control *control, struct err_info *err UNUSED)
     }
     acme->dns_writers = json_object();
     acme->slow_round = json_object();
-    acme->wildcards = wildcard_index_new(&acme->records);
+    acme->requested = json_object();
+    acme->demand_errors = json_object();
+    acme->wildcards = wildcard_index_new(acme);
     (void)uv_timer_init(&control->loop, &acme->timer);
     acme->timer.data = acme;
     if (!settings_api_only(control->settings)) {
@@ -253,8 +286,10 @@ static int acme_new(struct control *control, struct err_info *err UNUSED)
         control->routing->on_host_marked_ctx = acme;
         objects_each(control->objects, kind_by_name("Settings"), NULL, add_loaded, acme);
         objects_scan(control->objects, kind_by_name("Route"), NULL, add_loaded, acme);
+        objects_scan(control->objects, kind_by_name("Certificate"), NULL, add_request, acme);
     }
     control->acme = acme;
+    acme_demand_attach(control, true);
     return RC_OK;
 }
 
@@ -267,6 +302,7 @@ static void acme_stop(void *self)
 {
     struct acme *acme = self;
     acme->control->routing->on_host_marked = NULL;
+    acme_demand_attach(acme->control, false);
     for (const struct acme_job *job = acme->jobs; job != NULL; job = job->later) {
         if (job->session != NULL) {
             session_cancel(job->session); /* all threads end at the same time */
@@ -278,6 +314,8 @@ static void acme_stop(void *self)
     acme_hosts_free(acme);
     wildcard_index_free(acme->wildcards);
     acme_forget_claims(acme);
+    json_decref(acme->requested);
+    json_decref(acme->demand_errors);
     json_decref(acme->slow_round);
     json_decref(acme->dns_writers);
     json_decref(acme->records.by_id);

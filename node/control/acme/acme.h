@@ -1,5 +1,5 @@
 /*
- * Obtains and renews certificates for routes with tls.acme or tls.clusterCa (docs/guides/acme.md).
+ * Obtains and renews the certificates of routes, requests and approved names (docs/guides/acme.md).
  *
  * All state is replicated as records. One node, the leader, runs the orders. Every node serves
  * the challenges and reports status from the records. Thread: the control thread, unless a section
@@ -20,10 +20,12 @@
 #include "node/control/routing/routing.h"
 #include "node/net/agenda.h"
 #include "node/net/fetch.h"
-#include "node/tls/tls_cert.h"
+#include "node/tls/tls_authority.h"
 #include "proto/codec/json_path.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/acme_dns.h"
+#include "proto/validate/certificate_request.h"
+#include "proto/validate/validate.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -144,7 +146,7 @@ bool session_fail(struct acme_session *session, enum acme_failure failure, const
 /* The exact hosts below wildcard hosts. It is built on demand, in two passes over all hosts. */
 struct wildcard_index;
 
-struct wildcard_index *wildcard_index_new(const struct acme_records *records);
+struct wildcard_index *wildcard_index_new(const struct acme *acme);
 void wildcard_index_free(struct wildcard_index *index);
 
 /* Takes every change of an object. */
@@ -214,7 +216,10 @@ static inline bool acme_is_order(enum acme_work work)
 
 /* One ACME CA, and the cluster's account there. */
 struct acme_issuer {
-    Skein__Acme config; /* from acme_for_ca */
+    Skein__Acme config;              /* from acme_for_ca */
+    const char *name;                /* in Settings.acme.issuers, or NULL */
+    const struct acme_issuer *first; /* the CA for which it is the fallback, or itself */
+    size_t alternatives;             /* the CAs from `first` on that share its hosts */
     char digest[ACME_DIGEST_SIZE];
     char account_id[ACME_ID_SIZE];
     struct acme_job *account_job;
@@ -223,6 +228,13 @@ struct acme_issuer {
     uint64_t renewal_outages;      /* consecutive batches that found the CA unavailable */
     uint64_t renewal_pause_end_ms; /* monotonic */
 };
+
+/* Whether two CAs share their hosts. NULL stands for the cluster CA. */
+static inline bool acme_same_issuers(const struct acme_issuer *left,
+                                     const struct acme_issuer *right)
+{
+    return left == right || (left != NULL && right != NULL && left->first == right->first);
+}
 
 /* What makes the orders of a route fail. */
 enum acme_cause {
@@ -234,7 +246,11 @@ enum acme_cause {
     ACME_CAUSES,
 };
 
-/* A route with tls.acme or tls.clusterCa. */
+/* The scheduler knows a requested Certificate by this character and its name, in place of a host.
+ */
+#define ACME_REQUEST_MARK '@'
+
+/* A route with tls.acme or tls.clusterCa, or a request, whose id is "NAMESPACE/@NAME". */
 struct acme_route {
     UT_hash_handle hh;
     struct agenda_entry changed;
@@ -243,6 +259,7 @@ struct acme_route {
     char *error; /* with the state Failed; the route is then in acme->failing[cause] */
     enum acme_cause cause;
     struct acme_route *prev, *next;
+    bool is_request;
     bool uses_cluster_ca;
     bool orders_address; /* it has tls.acme, and an IP address among its hosts */
     char id[];
@@ -256,7 +273,9 @@ struct acme {
     char config_digest[ACME_DIGEST_SIZE];
     struct acme_issuer issuers[ACME_CAS_MAX];
     size_t issuer_count;
-    json_t *dns_writers; /* see dns01_note_writer */
+    json_t *dns_writers;   /* see dns01_note_writer */
+    json_t *requested;     /* {host: {id of a Certificate: true}} */
+    json_t *demand_errors; /* {id of a route: {approved name: why it has no certificate}} */
     struct wildcard_index *wildcards;
     struct host_claims *claims; /* a cache; see eligibility.c */
 
@@ -271,6 +290,7 @@ struct acme {
     uint64_t route_counts[SKEIN__ROUTE_ACME_STATUS__STATE__Blocked + 1];
     struct acme_route *failing[ACME_CAUSES];
     size_t account_users;
+    size_t demand_hosts;
     size_t address_routes; /* with orders_address */
     json_t *slow_round;    /* {namespace: true} for those that have had their slow order */
     uint32_t host_number;
@@ -304,14 +324,19 @@ struct acme {
 /* In hosts.c. Returns NULL if the route has no automatic certificate. */
 struct acme_route *acme_route_find(const struct acme *acme, const char *id);
 
-/* ---- policy.c: what is due, and when ---- */
+/* ---- target.c: what is due, and when ---- */
 
-/* The certificate of one host of a route. Pointers are valid until objects or records change. */
+/* The certificate of a request, or of one host. Pointers are valid until objects or records change.
+ */
 struct acme_target {
     const char *route_id;
     const char *denial; /* why it cannot be ordered; if set, the fields below may be empty */
     const char *namespace_;
-    const char *host;
+    const char *name; /* of the acme_host */
+    const char *host; /* of a request, the one that is validated next or that is denied */
+    const Skein__CertificateRequest *request; /* may be NULL */
+    char cover[NAME_LONG_MAX_BYTES + 2];      /* the acme_host whose certificate serves instead */
+    char quota[NAME_MAX_BYTES + 2];           /* what pays for an order; see acme_quota_wait */
     char record_id[ACME_ID_SIZE];
     char certificate_id[ACME_ID_SIZE];
     char renewal_id[ACME_ID_SIZE];
@@ -328,16 +353,22 @@ struct acme_target {
     bool resumes;    /* the record has an unexpired order of the current account */
     bool is_exempt;  /* the next attempt does not count against the quota */
     bool is_prepaid; /* the namespace has paid for an attempt that the first CA failed */
+    bool is_early;   /* a user has asked to replace a certificate that is not due */
+    bool is_edited;  /* the record is about other hosts or another type of key */
+    bool is_on_demand;
     bool uses_dns;
     const char *challenge;          /* static: the type of the current or next order */
     const Skein__AcmeDns *provider; /* NULL: the host cannot use DNS-01 */
 };
 
-void acme_digest(const void *bytes, size_t len, char out[ACME_DIGEST_SIZE]);
 void acme_certificate_id(const char *namespace_, const char *host, char out[ACME_ID_SIZE]);
 /* A NULL host stands for the route's own; otherwise it is that or one of its aliases. */
 void acme_target_of(const struct acme *acme, const char *route_id, const char *host,
                     struct acme_target *ret_target);
+/* Completes a target that has its route_id, namespace_ and host. `issuer` is a name, or NULL. */
+void acme_target_complete(const struct acme *acme, struct acme_target *target, const char *issuer);
+/* Whether the namespace may have the host although the CA validates no request to it. */
+bool acme_target_holds_claim(const struct acme *acme, const struct acme_target *target);
 /* The spec of a route in acme->routes. */
 const Skein__RouteSpec *acme_route_spec(const struct acme *acme, const char *route_id);
 
@@ -347,6 +378,31 @@ static inline const char *acme_host_at(const Skein__RouteSpec *spec, size_t numb
     return number == 0 ? NULL : spec->aliases[number - 1];
 }
 
+/* ---- cover.c ---- */
+
+/* Sets `cover` if another managed certificate of the namespace and issuer is valid for the host. */
+void acme_find_cover(const struct acme *acme, struct acme_target *target);
+
+/* ---- requests.c ---- */
+
+/* `name` begins with ACME_REQUEST_MARK. Returns NULL unless the Certificate has a request. */
+const struct object *acme_request_find(const struct acme *acme, const char *namespace_,
+                                       const char *name);
+/* Takes every change of a Certificate. */
+void acme_request_changed(struct acme *acme, const struct objects_change *change);
+/* Takes every change of a record with ACME_ISSUED_PREFIX. */
+void acme_issued_changed(struct acme *acme, const char *record_id);
+/* Returns why the Certificate may not have one of its hosts (static), or NULL. */
+const char *acme_request_denial(const struct acme *acme, const struct object *object,
+                                const char *host);
+/* Returns the member `leaf` of the request's records. */
+json_t *acme_request_leaf(const Skein__CertificateRequest *request);
+/* What the certificate of a host record is for. It borrows `hosts` and the record. Thread: any. */
+struct tls_leaf_spec record_leaf_spec(const json_t *record, const char *hosts[REQUEST_HOSTS_MAX]);
+
+/* ---- policy.c: which node orders ---- */
+
+void acme_digest(const void *bytes, size_t len, char out[ACME_DIGEST_SIZE]);
 const json_t *acme_account(const struct acme *acme, const struct acme_issuer *issuer);
 uint64_t acme_retry_interval(const Skein__Acme *config);
 
@@ -367,10 +423,10 @@ uint64_t acme_retry_time(const struct acme *acme, const json_t *record);
 
 /* ---- limits.c ---- */
 
-/* How long the namespace has to wait before its next order. */
-uint64_t acme_quota_wait(const struct acme *acme, const char *namespace_, uint64_t now_ms);
+/* How long the next order has to wait. A quota is a namespace, with "+" for early replacements. */
+uint64_t acme_quota_wait(const struct acme *acme, const char *quota, uint64_t now_ms);
 /* Adds the record that counts one more order to `changes`. */
-void acme_quota_charge(const struct acme *acme, const char *namespace_, json_t *changes);
+void acme_quota_charge(const struct acme *acme, const char *quota, json_t *changes);
 void acme_account_charge(const struct acme *acme, const struct acme_issuer *issuer,
                          json_t *changes);
 /* Whether at least half of both quotas is left. */
@@ -401,7 +457,7 @@ const json_t *cluster_ca_root(const struct acme *acme);
 char *cluster_ca_bundle(const struct acme *acme);
 /* Adds the roots that are missing or outdated to `changes`. */
 void cluster_ca_update_roots(struct acme *acme, json_t *changes);
-/* Sets `denial` and `start_ms`. */
+/* Sets `denial` and `start_ms` for `host`. */
 void cluster_ca_target(const struct acme *acme, struct acme_target *target);
 
 /* ---- host_check.c ---- */
@@ -448,6 +504,8 @@ void acme_take_over(struct acme *acme);
 
 /* ---- report.c ---- */
 
+/* Returns why a target has no certificate and will not get one soon (borrowed), or NULL. */
+const char *acme_target_error(const struct acme *acme, const struct acme_target *target);
 /* Sets the route's state and error to those of its host that needs the most attention. */
 void acme_route_update(struct acme *acme, struct acme_route *route);
 void acme_route_clear_error(struct acme *acme, struct acme_route *route);
@@ -486,6 +544,9 @@ const char *acme_route_denial(const struct acme *acme, const char *route_id, con
 
 /* Whether the route's namespace has the oldest admitted claim on the host, on all Listeners. */
 bool acme_holds_claim(const struct acme *acme, const char *route_id, const char *host_name);
+
+/* Returns the admitted route with the oldest claim on a host, on all Listeners, or NULL. */
+const struct route *acme_oldest_route(const struct acme *acme, const char *host_name);
 
 /* Returns the admitted route of the host with the oldest claim, or `oldest` if none is older. */
 const struct route *acme_oldest_claim(const struct host *host, const struct route *oldest);

@@ -10,6 +10,7 @@
 #include "node/control/acme/schedule.h"
 
 enum { DEFAULT_RETAIN_MS = 7 * 24 * 3600 * 1000, BATCH_MAX = 32 };
+enum { ISSUED_RETAIN_MS = 5000 /* the request may arrive after its certificate */ };
 
 /* The next examination of the host repeats a write that failed. */
 static void on_written(void *arg, int rc, uint64_t revision, const char *text)
@@ -24,6 +25,9 @@ static void on_written(void *arg, int rc, uint64_t revision, const char *text)
 static bool delete_certificate(struct acme *acme, const json_t *record)
 {
     struct control *control = acme->control;
+    if (field_exists(record, "name")) {
+        return acme_request_find(acme, text_at(record, "namespace"), record_name(record)) == NULL;
+    }
     char id[ACME_ID_SIZE];
     acme_certificate_id(text_at(record, "namespace"), text_at(record, "host"), id);
     const struct admin_change change = {
@@ -74,6 +78,22 @@ static uint64_t retention_end(const struct acme *acme, const json_t *record)
                : 0;
 }
 
+/* When the key and certificate of a deleted request go, or UINT64_MAX. */
+static uint64_t issued_end(const struct acme *acme, const char *namespace_, const char *name,
+                           char ret_id[ACME_ID_SIZE])
+{
+    const json_t *record = find_record(acme, "host", namespace_, name, ret_id);
+    if (find_record(acme, "issued", namespace_, name, ret_id) == NULL ||
+        acme_request_find(acme, namespace_, name) != NULL) {
+        return UINT64_MAX;
+    }
+    if (record == NULL) {
+        return 0;
+    }
+    return is_marked_unused(record) ? field_number(record, "unusedSince") + ISSUED_RETAIN_MS
+                                    : UINT64_MAX;
+}
+
 uint64_t acme_cleanup_time(const struct acme *acme, const char *namespace_, const char *host,
                            const struct acme_target *wanted)
 {
@@ -87,10 +107,11 @@ uint64_t acme_cleanup_time(const struct acme *acme, const char *namespace_, cons
         return 0;
     }
     const json_t *record = find_record(acme, "host", namespace_, host, id);
+    uint64_t issued_ms = issued_end(acme, namespace_, host, id);
     if (record == NULL) {
-        return UINT64_MAX;
+        return issued_ms;
     }
-    return is_marked_unused(record) ? retention_end(acme, record) : 0;
+    return is_marked_unused(record) ? MIN(retention_end(acme, record), issued_ms) : 0;
 }
 
 /* The clean_ functions return the new record, JSON null to delete it, or NULL to leave it. */
@@ -124,6 +145,9 @@ static void clean_host(struct acme *acme, const char *namespace_, const char *ho
     }
     char id[ACME_ID_SIZE];
     if (!is_wanted && find_record(acme, "renewal", namespace_, host, id) != NULL) {
+        (void)json_object_set_new(changes, id, json_null());
+    }
+    if (now_ms >= issued_end(acme, namespace_, host, id)) {
         (void)json_object_set_new(changes, id, json_null());
     }
     const json_t *record = find_record(acme, "host", namespace_, host, id);

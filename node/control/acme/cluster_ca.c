@@ -135,9 +135,10 @@ void cluster_ca_target(const struct acme *acme, struct acme_target *target)
     }
     /* Nothing validates the host, so only the claims keep a tenant from the names of others. */
     static const Skein__Acme no_providers = SKEIN__ACME__INIT;
-    if (!acme_holds_claim(acme, target->route_id, target->host)) {
+    if (!acme_target_holds_claim(acme, target)) {
         target->denial = "another namespace has the oldest claim on this host";
-    } else if (acme_host_is_public(acme, target->namespace_, target->host)) {
+    } else if (target->request == NULL &&
+               acme_host_is_public(acme, target->namespace_, target->host)) {
         target->denial = "another route of this host has tls.acme, which takes precedence";
     } else if (target->host[0] == '*') {
         /* A later claim below the wildcard must not let its certificate expire. */
@@ -177,8 +178,9 @@ static void sign(struct acme_job *job)
     char *chain = NULL;
     char *key = NULL;
     struct err_info err = {0};
-    const char *host = job->host;
-    const struct tls_leaf_spec spec = {.hosts = &host, .host_count = 1, .curve = "P-256"};
+    const char *hosts[REQUEST_HOSTS_MAX];
+    struct tls_leaf_spec spec = record_leaf_spec(job->record, hosts);
+    spec.key = job->key;
     int rc = tls_leaf_generate(&source, &spec, (long)(lifetime_ms / 1000), &chain, &key, &err);
     if (rc == RC_OK) {
         const struct tls_cert_source leaf = {.chain = chain, .key = key};
@@ -194,10 +196,37 @@ static void sign(struct acme_job *job)
     }
 }
 
+static bool generate_key(struct acme_session *session UNUSED, json_t *record)
+{
+    const char *hosts[REQUEST_HOSTS_MAX];
+    const struct tls_leaf_spec spec = record_leaf_spec(record, hosts);
+    struct tls_request request;
+    struct err_info err = {0};
+    if (tls_request_generate(&spec, &request, &err) == RC_OK) {
+        field_set_text(record, "key", request.key);
+        secret_text_free(request.key);
+        mem_free(request.der);
+    }
+    return true;
+}
+
+static void take_key(struct acme_job *job)
+{
+    job->key = field_exists(job->record, "key") ? mem_strdup(text_at(job->record, "key")) : NULL;
+    (void)json_object_del(job->record, "key");
+    job->next = sign;
+}
+
+/* An RSA key takes too long for the control thread. */
+static void prepare_key(struct acme_job *job)
+{
+    job_start_work(job, generate_key, take_key);
+}
+
 /* The record comes first, because cleanup finds a Certificate only through it. */
 void job_begin_signing(struct acme_job *job)
 {
     record_drop_order(job->record);
     set_delay(job, HOLD_MS, NULL);
-    job_save(job, json_object(), sign);
+    job_save(job, json_object(), field_exists(job->leaf, "rsaBits") ? prepare_key : sign);
 }

@@ -35,11 +35,11 @@ uint64_t dns01_note_writer(struct acme *acme, struct acme_host *host,
     if (!target->uses_dns || host->txt_name != NULL || now_ms >= ready_ms ||
         (host->job == NULL &&
          (now_ms < target->start_ms ||
-          (!target->is_exempt && acme_quota_wait(acme, target->namespace_, now_ms) > 0)))) {
+          (!target->is_exempt && acme_quota_wait(acme, target->quota, now_ms) > 0)))) {
         return UINT64_MAX;
     }
     /* CNAMEs can lead unrelated hosts to one name. */
-    host->txt_name = mem_strdup(text_at_or(dns, "name", base_of(host->name)));
+    host->txt_name = mem_strdup(text_at_or(dns, "name", base_of(target->host)));
     field_set_number(value_child(acme->dns_writers, base_of(host->name)), host->name, 1);
     field_set_number(value_child(acme->dns_writers, host->txt_name), host->name, 1);
     return ready_ms;
@@ -66,9 +66,9 @@ static bool has_other_writer(const struct acme *acme, const char *name, const ch
 bool dns01_awaits_writer(const struct acme *acme, const json_t *record)
 {
     const json_t *dns = json_object_get(record, "dns");
-    const char *host = text_at(record, "host");
+    const char *host = record_name(record);
     return time_wall_ms() < field_number(dns, "ready") + WRITER_WAIT_MAX_MS &&
-           (has_other_writer(acme, base_of(host), host) ||
+           (has_other_writer(acme, base_of(text_at(record, "host")), host) ||
             has_other_writer(acme, text_at(dns, "name"), host));
 }
 

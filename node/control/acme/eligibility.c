@@ -140,23 +140,34 @@ bool acme_host_is_public(const struct acme *acme, const char *namespace_, const 
     return false;
 }
 
-/* Whether the oldest claim on the route's host is another namespace's, and older than `age`.
- * Listeners admit hosts separately, but a certificate is valid on every port. */
-static bool has_older_rival(const struct acme *acme, const struct route *route, uint64_t age)
+/* Listeners admit hosts separately, but a certificate is valid on every port. Returns NULL if no
+ * claim is older than `age`. */
+static const struct route *older_route(const struct acme *acme, const char *host_name, uint64_t age)
 {
     const struct routing *routing = acme->control->routing;
-    const struct route *oldest = route;
+    const struct route *oldest = NULL;
     const struct route_table *table = NULL;
     do {
-        const struct host_claims *claims =
-            claims_on(acme, host_find(routing, table, route->host->name));
+        const struct host_claims *claims = claims_on(acme, host_find(routing, table, host_name));
         if (claims->age < age) {
             oldest = claims->oldest;
             age = claims->age;
         }
         table = next_table(routing, table);
     } while (table != NULL);
-    return !admission_same_namespace(oldest->id, route->id);
+    return oldest;
+}
+
+const struct route *acme_oldest_route(const struct acme *acme, const char *host_name)
+{
+    return older_route(acme, host_name, UINT64_MAX);
+}
+
+/* Whether the oldest claim on the route's host is another namespace's, and older than `age`. */
+static bool has_older_rival(const struct acme *acme, const struct route *route, uint64_t age)
+{
+    const struct route *oldest = older_route(acme, route->host->name, age);
+    return oldest != NULL && !admission_same_namespace(oldest->id, route->id);
 }
 
 static const char *denial_in_table(const struct acme *acme, const struct route *route)

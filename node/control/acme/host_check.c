@@ -93,7 +93,8 @@ static bool probe(struct acme_session *session, json_t *record)
 
 bool acme_needs_check(const struct acme *acme, const struct acme_target *target)
 {
-    return acme->config->check_hosts && !target->is_exempt && !target->uses_dns;
+    return acme->config->check_hosts && !target->is_exempt && !target->is_early &&
+           !target->uses_dns;
 }
 
 void acme_publish_check(struct acme *acme)

@@ -100,50 +100,91 @@ static void touch_route(struct acme *acme, struct acme_route *route)
     }
 }
 
-void acme_route_changed(struct acme *acme, const char *id, const Skein__RouteSpec *spec)
+static void count_route(struct acme *acme, const struct acme_route *route, bool adds)
 {
-    struct acme_route *route = acme_route_find(acme, id);
-    acme_forget_claims(acme);
-    acme->address_routes -= route != NULL && route->orders_address;
-    if (spec == NULL || !acme_is_requested(spec)) {
-        if (route != NULL) {
-            acme->route_counts[route->state]--;
-            acme_route_clear_error(acme, route);
-            agenda_clear(&acme->changed_routes, &route->changed);
-            HASH_DEL(acme->routes, route);
-            mem_free(route->namespace_);
-            mem_free(route);
-        }
+    if (!route->is_request) {
+        acme->route_counts[route->state] += adds ? 1 : UINT64_MAX;
+    }
+}
+
+static void remove_route(struct acme *acme, struct acme_route *route)
+{
+    if (route == NULL) {
         return;
     }
+    acme->address_routes -= route->orders_address;
+    count_route(acme, route, false);
+    acme_route_clear_error(acme, route);
+    agenda_clear(&acme->changed_routes, &route->changed);
+    HASH_DEL(acme->routes, route);
+    mem_free(route->namespace_);
+    mem_free(route);
+}
+
+static struct acme_route *use_route(struct acme *acme, const char *id, bool is_request)
+{
+    struct acme_route *route = acme_route_find(acme, id);
     if (route == NULL) {
         size_t len = strlen(id);
         route = mem_new(sizeof(*route) + len + 1);
         memcpy(route->id, id, len + 1);
         route->namespace_ = mem_strndup(id, strcspn(id, "/"));
-        acme->route_counts[route->state]++;
+        route->is_request = is_request;
+        count_route(acme, route, true);
         HASH_ADD_KEYPTR(hh, acme->routes, route->id, (unsigned)len, route);
     }
+    touch_route(acme, route);
+    return route;
+}
+
+void acme_route_changed(struct acme *acme, const char *id, const Skein__RouteSpec *spec)
+{
+    acme_forget_claims(acme);
+    if (spec == NULL || !acme_is_requested(spec)) {
+        remove_route(acme, acme_route_find(acme, id));
+        return;
+    }
+    struct acme_route *route = use_route(acme, id, false);
+    acme->address_routes -= route->orders_address;
     route->uses_cluster_ca = !spec->tls->acme;
     route->orders_address = spec->tls->acme && route_has_address_host(spec);
     acme->address_routes += route->orders_address;
-    touch_route(acme, route);
+}
+
+void acme_request_track(struct acme *acme, const char *id, bool exists)
+{
+    if (exists) {
+        (void)use_route(acme, id, true);
+    } else {
+        remove_route(acme, acme_route_find(acme, id));
+    }
+}
+
+static struct acme_route *find_request(const struct acme *acme, const char *namespace_,
+                                       const char *name)
+{
+    if (name[0] != ACME_REQUEST_MARK) {
+        return NULL;
+    }
+    char id[ACME_ID_SIZE];
+    (void)snprintf(id, sizeof(id), "%s/%s", namespace_, name);
+    return acme_route_find(acme, id);
 }
 
 static void examine_route(struct acme *acme, struct acme_route *route)
 {
     agenda_clear(&acme->changed_routes, &route->changed);
-    const Skein__RouteSpec *spec = acme_route_spec(acme, route->id);
-    for (size_t i = 0; i <= spec->n_aliases; i++) {
+    const Skein__RouteSpec *spec = route->is_request ? NULL : acme_route_spec(acme, route->id);
+    for (size_t i = 0; spec != NULL && i <= spec->n_aliases; i++) {
         const struct route *entry =
             route_entry(acme->control->routing, route->id, acme_host_at(spec, i));
         if (entry != NULL && find_host(acme, entry->host->name) == NULL) {
             acme_host_touch(acme, entry->host->name, NULL);
         }
     }
-    acme->route_counts[route->state]--;
+    count_route(acme, route, false);
     acme_route_update(acme, route);
-    acme->route_counts[route->state]++;
+    count_route(acme, route, true);
 }
 
 /* ---- hosts ---- */
@@ -151,6 +192,11 @@ static void examine_route(struct acme *acme, struct acme_route *route)
 bool acme_host_target(const struct acme *acme, const char *name, const char *namespace_,
                       struct acme_target *ret_target)
 {
+    const struct acme_route *request = find_request(acme, namespace_, name);
+    if (request != NULL) {
+        acme_target_of(acme, request->id, NULL, ret_target);
+        return ret_target->denial == NULL;
+    }
     /* The routes of one table and one kind of CA have the same result. */
     const struct host *tried[2] = {NULL, NULL};
     ACME_EACH_ROUTE(acme->control->routing, name, entry)
@@ -165,14 +211,16 @@ bool acme_host_target(const struct acme *acme, const char *name, const char *nam
             }
         }
     }
-    return false;
+    return acme_demand_target(acme, name, ret_target) && ret_target->denial == NULL &&
+           strcmp(ret_target->namespace_, namespace_) == 0;
 }
 
-/* Drops the namespaces without a record, and adds those with a route. */
-static void update_namespaces(const struct acme *acme, struct acme_host *host)
+/* Drops the namespaces without a record or request, and adds those with a route or approval. */
+static void update_namespaces(struct acme *acme, struct acme_host *host)
 {
     for (size_t i = host->namespace_count; i-- > 0;) {
-        if (acme_cleanup_time(acme, host->namespaces[i], host->name, NULL) == UINT64_MAX) {
+        if (find_request(acme, host->namespaces[i], host->name) == NULL &&
+            acme_cleanup_time(acme, host->namespaces[i], host->name, NULL) == UINT64_MAX) {
             mem_free(host->namespaces[i]);
             host->namespaces[i] = host->namespaces[--host->namespace_count];
         }
@@ -184,10 +232,22 @@ static void update_namespaces(const struct acme *acme, struct acme_host *host)
             add_namespace(host, route->namespace_);
         }
     }
+    struct acme_target target;
+    bool is_approved = acme_demand_target(acme, host->name, &target);
+    acme_demand_note(acme, host, is_approved ? &target : NULL);
+    if (is_approved) {
+        add_namespace(host, target.namespace_);
+    }
 }
 
 static void touch_routes(struct acme *acme, const struct acme_host *host)
 {
+    for (size_t i = 0; i < host->namespace_count; i++) {
+        struct acme_route *request = find_request(acme, host->namespaces[i], host->name);
+        if (request != NULL) {
+            touch_route(acme, request);
+        }
+    }
     ACME_EACH_ROUTE(acme->control->routing, host->name, entry)
     {
         struct acme_route *route = acme_route_find(acme, entry->id);
@@ -213,6 +273,7 @@ static void reset_host(struct acme *acme, struct acme_host *host)
 static void free_host(struct acme *acme, struct acme_host *host)
 {
     reset_host(acme, host);
+    acme_demand_note(acme, host, NULL);
     acme_queue_set(acme, host, &(const struct acme_plan){.work = ACME_WORK_NONE});
     agenda_clear(&acme->timers, &host->timer);
     HASH_DEL(acme->hosts, host);
@@ -234,6 +295,7 @@ static uint64_t examine_target(struct acme *acme, struct acme_host *host, struct
         agenda_set(&host->checker->renewal_checks, &host->renewal_check, check_ms);
     }
     host->wants_account |= target->issuer != NULL;
+    host->has_changed |= target->cover[0] != '\0'; /* the cover sends no event */
     if (now_ms < target->renew_ms) {
         return target->renew_ms;
     }
@@ -277,7 +339,8 @@ void acme_host_examine(struct acme *acme, struct acme_host *host, struct acme_pl
     } else if (cleanup_ms != UINT64_MAX) {
         agenda_set(&acme->cleanups, &host->cleanup, cleanup_ms);
     }
-    if (host->has_changed || host->is_due != was_due) {
+    /* Neither do the claims on the hosts of a request. */
+    if (host->has_changed || host->is_due != was_due || host->name[0] == ACME_REQUEST_MARK) {
         touch_routes(acme, host);
     }
     host->has_changed = false;
@@ -311,7 +374,7 @@ void acme_hosts_free(struct acme *acme)
     }
     for (struct acme_route *route = acme->routes, *next = NULL; route != NULL; route = next) {
         next = route->hh.next;
-        acme_route_changed(acme, route->id, NULL);
+        remove_route(acme, route);
     }
     agenda_deinit(&acme->timers);
     agenda_deinit(&acme->cleanups);

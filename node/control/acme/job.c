@@ -19,6 +19,7 @@
 #include "node/control/acme/dns01.h"
 #include "node/control/acme/protocol.h"
 #include "node/control/acme/schedule.h"
+#include "node/control/cluster/row_seal.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -49,7 +50,9 @@ static void *thread_main(void *arg)
         }
         protocol_diagnose(job->session);
     }
-    session_disconnect(job->session);
+    if (job->session != NULL) {
+        session_disconnect(job->session);
+    }
     job->work_done = true;
     return NULL;
 }
@@ -63,7 +66,9 @@ void job_start_work(struct acme_job *job, job_work work, job_step next)
     job->next = next;
     if (pthread_create(&job->thread, NULL, thread_main, job) != 0) {
         job->work = NULL;
-        (void)session_fail(job->session, ACME_DEFERRED, "cannot start a thread");
+        if (job->session != NULL) {
+            (void)session_fail(job->session, ACME_DEFERRED, "cannot start a thread");
+        }
     }
 }
 
@@ -311,7 +316,7 @@ static json_t *set_order_retry(const struct acme_job *job, uint64_t delay_ms)
     }
     /* Another CA helps against outages and rate limits, but not against a host that fails. */
     bool is_temporary = session->failure != ACME_REJECTED && session->failure != ACME_UNVALIDATED;
-    if ((is_limited || is_temporary) && !job->has_dns_error && job->issuer == job->acme->issuers) {
+    if ((is_limited || is_temporary) && !job->has_dns_error && job->issuer == job->issuer->first) {
         field_set_number(retry, "firstCaFailed", 1);
     }
     if (job->has_provider_error) {
@@ -321,7 +326,7 @@ static json_t *set_order_retry(const struct acme_job *job, uint64_t delay_ms)
         is_temporary && (field_number(retry, "failures") > 1 || asked_ms > LONG_PAUSE_MS);
     if (is_limited || is_outage) {
         field_set_number(retry, "otherAt",
-                         job->issuer == job->acme->issuers ? 0 : now_ms + delay_ms);
+                         job->issuer == job->issuer->first ? 0 : now_ms + delay_ms);
     }
     return retry;
 }
@@ -413,6 +418,15 @@ int job_store_certificate(struct acme_job *job, const char *issuer,
 {
     struct control *control = job->acme->control;
     char id[ACME_ID_SIZE], annotation_key[] = ACME_ANNOTATION;
+    if (field_exists(job->record, "leaf")) {
+        (void)snprintf(id, sizeof(id), ACME_ISSUED_PREFIX "%s/%s", job->namespace_,
+                       job->entry->name);
+        job_save(job,
+                 json_pack("{s:{s:s,s:s,s:s,s:O}}", id, "chain", pair->chain, "key", pair->key,
+                           "issuer", issuer, "leaf", json_object_get(job->record, "leaf")),
+                 next);
+        return RC_OK;
+    }
     acme_certificate_id(job->namespace_, text_at(job->record, "host"), id);
     Skein__Pair annotation = SKEIN__PAIR__INIT, *annotations = &annotation;
     annotation.key = annotation_key;
@@ -442,11 +456,33 @@ int job_store_certificate(struct acme_job *job, const char *issuer,
     return RC_OK;
 }
 
+/* The hosts of a request are validated in turn. Another job continues with the next one. */
+static void pass_to_next_host(struct acme_job *job)
+{
+    if (record_needs_validation(job->record)) {
+        count_validation(job, true);
+    }
+    json_t *order = json_object_get(job->record, "order");
+    field_set_text(job->record, "host",
+                   json_object_iter_key(json_object_iter(json_object_get(order, "pending"))));
+    field_set_number(order, "next", 1);
+    (void)json_object_del(order, "stalled");
+    (void)json_object_del(job->record, "challenge");
+    (void)json_object_del(job->record, "dns");
+    (void)json_object_del(job->record, "pointsTo");
+    (void)json_object_del(job->record, "retry");
+    job->next = job_save_and_end;
+}
+
 static void save_certificate(struct acme_job *job)
 {
     dns01_note_validation(job->record, false);
     if (job->session->failure != ACME_OK) {
         job_fail_order(job);
+        return;
+    }
+    if (record_has_hosts_left(job->record)) {
+        pass_to_next_host(job);
         return;
     }
     const struct tls_cert_source pair = {.chain = job->session->body.data,
@@ -469,7 +505,10 @@ static void save_order(struct acme_job *job)
 {
     if (job->session->failure != ACME_OK) {
         job_fail_order(job);
-    } else if (job->uses_dns && record_needs_validation(job->record)) {
+        return;
+    }
+    (void)json_object_del(json_object_get(job->record, "order"), "next");
+    if (job->uses_dns && record_needs_validation(job->record)) {
         job_dns_present(job);
     } else {
         job_save(job, json_object(), job_complete_order);
@@ -493,7 +532,7 @@ static void begin_order(struct acme_job *job)
         field_set_number(job->record, "prepaid", field_number(stored, "prepaid") + 1);
     } else if (!job->is_exempt) {
         (void)json_object_del(job->record, "prepaid");
-        acme_quota_charge(job->acme, job->namespace_, changes);
+        acme_quota_charge(job->acme, job->quota, changes);
     }
     if (!job->is_exempt || !job->has_window) {
         acme_account_charge(job->acme, job->issuer, changes);
@@ -562,7 +601,7 @@ static void describe_predecessor(struct acme_job *job, const struct acme_target 
 {
     job->is_exempt = target->is_exempt;
     job->is_prepaid = target->is_prepaid;
-    job->renew_ms = target->renew_ms;
+    job->renew_ms = target->is_early ? time_wall_ms() : target->renew_ms;
     job->not_after_ms = target->not_after_ms;
     job->has_window = target->issued_by == target->issuer && field_exists(target->renewal, "start");
     char *identifier =
@@ -587,6 +626,20 @@ static void describe_challenge(struct acme_job *job, const struct acme_target *t
                         job_failures(job, job->record) == 0;
 }
 
+static void describe_request(json_t *record, const struct acme_target *target)
+{
+    static const char *const outdated[] = {"retry", "limited", "check", "pointsTo"};
+    for (size_t i = 0; target->is_edited && i < ARRAY_LEN(outdated); i++) {
+        (void)json_object_del(record, outdated[i]);
+    }
+    if (target->is_edited) {
+        record_drop_order(record);
+    }
+    field_set_text(record, "name", target->name);
+    field_set_text(record, "host", target->host);
+    (void)json_object_set_new(record, "leaf", acme_request_leaf(target->request));
+}
+
 void acme_job_start(struct acme *acme, struct acme_host *host, enum acme_work work,
                     const struct acme_target *target)
 {
@@ -600,6 +653,11 @@ void acme_job_start(struct acme *acme, struct acme_host *host, enum acme_work wo
     job->record = target->record != NULL ? json_deep_copy(target->record)
                                          : json_pack("{s:s,s:s}", "namespace", target->namespace_,
                                                      "host", target->host);
+    job->quota = mem_strdup(target->quota);
+    if (target->request != NULL) {
+        job->leaf = acme_request_leaf(target->request);
+        describe_request(job->record, target);
+    }
     if (!acme_is_order(work)) {
         job->next = work == ACME_WORK_SIGN ? job_begin_signing : job_begin_check;
         return;
@@ -609,7 +667,11 @@ void acme_job_start(struct acme *acme, struct acme_host *host, enum acme_work wo
     describe_challenge(job, target);
     job->owner_id = mem_strdup(job->record_id);
     job->next = target->resumes ? job_prepare_order : begin_order;
-    if (target->resumes && job->uses_dns && value_at(job->record, "dns.presented") != NULL) {
+    if (target->resumes && value_at(job->record, "order.next") != NULL) {
+        field_set_text(job->record, "type", job->challenge);
+        (void)json_object_del(job->record, "dns");
+        job->next = job->uses_dns ? job_dns_locate : job_prepare_order;
+    } else if (target->resumes && job->uses_dns && value_at(job->record, "dns.presented") != NULL) {
         job->next = job_dns_check;
     }
 }
@@ -625,8 +687,13 @@ static bool is_still_wanted(const struct acme_job *job)
         return true;
     }
     struct acme_target target;
-    return acme_host_target(acme, job->host, job->namespace_, &target) &&
-           (target.issuer == NULL) == (job->issuer == NULL) &&
+    if (!acme_host_target(acme, job->entry->name, job->namespace_, &target)) {
+        return false;
+    }
+    json_t *leaf = target.request != NULL ? acme_request_leaf(target.request) : NULL;
+    bool is_same = leaf == NULL || json_equal(leaf, job->leaf);
+    json_decref(leaf);
+    return is_same && acme_same_issuers(target.issuer, job->issuer) &&
            (!job->uses_dns || target.provider != NULL);
 }
 
@@ -660,10 +727,12 @@ void acme_job_free(struct acme_job *job)
     acme->uncharged = acme->uncharged == job ? NULL : acme->uncharged;
     DL_DELETE2(acme->jobs, job, earlier, later);
     if (job->host != NULL) {
-        acme_host_touch(acme, job->host, NULL);
+        acme_host_touch(acme, job->entry->name, NULL);
     }
     if (job->work != NULL) {
-        session_cancel(job->session);
+        if (job->session != NULL) {
+            session_cancel(job->session);
+        }
         (void)pthread_join(job->thread, NULL);
     }
     json_decref(job->record);
@@ -674,6 +743,9 @@ void acme_job_free(struct acme_job *job)
     mem_free(job->record_id);
     mem_free(job->route_id);
     mem_free(job->host);
+    mem_free(job->quota);
+    secret_text_free(job->key);
+    json_decref(job->leaf);
     mem_free(job->provider);
     mem_free(job->owner_id);
     mem_free(job->namespace_);

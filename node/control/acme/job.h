@@ -43,6 +43,9 @@ struct acme_job {
     bool has_provider_error; /* that was because the TXT value could not be written */
     char *route_id;
     char *host;
+    char *quota;
+    char *key;             /* that the cluster CA is about to certify, or NULL */
+    json_t *leaf;          /* of a request, or NULL; the thread owns that of `record` */
     const char *challenge; /* the type for a new order */
     char *provider;        /* the DNS provider that the order may use, or NULL */
     uint64_t renew_ms;     /* when the certificate became due */

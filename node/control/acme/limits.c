@@ -9,6 +9,7 @@ enum {
     ORDER_COST = 1000,
     DEFAULT_ORDERS = 30,
     DEFAULT_WINDOW_MS = 3 * 3600 * 1000,
+    RAPID_REPLACEMENTS_MAX = 2,
     OUTAGE_FAILURES = 3, /* failed requests for the account, after which the second CA takes over */
 };
 
@@ -33,12 +34,11 @@ static void read_bucket(const struct acme *acme, struct bucket *bucket, uint64_t
     bucket->used = used - MIN(used, refilled);
 }
 
-static struct bucket namespace_bucket(const struct acme *acme, const char *namespace_,
-                                      uint64_t now_ms)
+static struct bucket namespace_bucket(const struct acme *acme, const char *quota, uint64_t now_ms)
 {
     const Skein__Acme *config = acme->config;
     struct bucket bucket;
-    (void)snprintf(bucket.id, sizeof(bucket.id), ACME_QUOTA_PREFIX "%s", namespace_);
+    (void)snprintf(bucket.id, sizeof(bucket.id), ACME_QUOTA_PREFIX "%s", quota);
     read_bucket(acme, &bucket,
                 config != NULL && config->namespace_orders != 0 ? config->namespace_orders
                                                                 : DEFAULT_ORDERS,
@@ -73,16 +73,16 @@ static void bucket_charge(const struct bucket *bucket, uint64_t now_ms, json_t *
     }
 }
 
-uint64_t acme_quota_wait(const struct acme *acme, const char *namespace_, uint64_t now_ms)
+uint64_t acme_quota_wait(const struct acme *acme, const char *quota, uint64_t now_ms)
 {
-    const struct bucket bucket = namespace_bucket(acme, namespace_, now_ms);
+    const struct bucket bucket = namespace_bucket(acme, quota, now_ms);
     return bucket_wait(&bucket);
 }
 
-void acme_quota_charge(const struct acme *acme, const char *namespace_, json_t *changes)
+void acme_quota_charge(const struct acme *acme, const char *quota, json_t *changes)
 {
     uint64_t now_ms = time_wall_ms();
-    const struct bucket bucket = namespace_bucket(acme, namespace_, now_ms);
+    const struct bucket bucket = namespace_bucket(acme, quota, now_ms);
     bucket_charge(&bucket, now_ms, changes);
 }
 
@@ -95,7 +95,7 @@ void acme_account_charge(const struct acme *acme, const struct acme_issuer *issu
 
 bool acme_quotas_have_slack(const struct acme *acme, const struct acme_target *target)
 {
-    const struct bucket own = namespace_bucket(acme, target->namespace_, time_wall_ms());
+    const struct bucket own = namespace_bucket(acme, target->quota, time_wall_ms());
     const struct bucket shared = account_bucket(acme, target->issuer, time_wall_ms());
     return bucket_wait(&own) == 0 && own.used <= own.size / 2 && shared.used <= shared.size / 2;
 }
@@ -184,8 +184,8 @@ static bool is_registered(const struct acme *acme, const struct acme_issuer *iss
 /* The second CA gets no orders only because the first one needs a moment to register. */
 static bool is_available(const struct acme *acme, const struct acme_issuer *issuer)
 {
-    const json_t *first = acme_account(acme, acme->issuers);
-    return is_registered(acme, issuer) && (is_registered(acme, acme->issuers) ||
+    const json_t *first = acme_account(acme, issuer->first);
+    return is_registered(acme, issuer) && (is_registered(acme, issuer->first) ||
                                            integer_at(first, "retry.failures") >= OUTAGE_FAILURES ||
                                            integer_at(first, "retry.isLong") != 0);
 }
@@ -202,6 +202,15 @@ bool acme_takes_orders(const struct acme *acme, bool is_new)
     return false;
 }
 
+/* The pause after a success prevents loops. A user need not wait for it, up to a point. */
+static bool skips_pause(const struct acme_target *target)
+{
+    bool is_asked_for = target->is_early
+                            ? integer_at(target->record, "issued.rapid") < RAPID_REPLACEMENTS_MAX
+                            : target->request != NULL && target->not_after_ms == 0;
+    return is_asked_for && value_at(target->record, "retry.error") == NULL;
+}
+
 uint64_t acme_order_time(const struct acme *acme, const struct acme_issuer *issuer,
                          const struct acme_target *target, bool is_new)
 {
@@ -210,12 +219,13 @@ uint64_t acme_order_time(const struct acme *acme, const struct acme_issuer *issu
     }
     const char *cause = NULL;
     const char *directory = issuer->config.directory;
-    const json_t *retry = json_object_get(target->record, "retry");
-    uint64_t retry_ms = acme_retry_time(acme, target->record);
+    const json_t *record = target->is_edited || skips_pause(target) ? NULL : target->record;
+    const json_t *retry = json_object_get(record, "retry");
+    uint64_t retry_ms = acme_retry_time(acme, record);
     if (!text_at_is(retry, "directory", directory) && field_exists(retry, "otherAt")) {
         retry_ms = MIN(retry_ms, field_number(retry, "otherAt"));
     }
-    retry_ms = MAX(retry_ms, field_number(json_object_get(target->record, "limited"), directory));
+    retry_ms = MAX(retry_ms, field_number(json_object_get(record, "limited"), directory));
     uint64_t limit_ms = is_new ? acme_limit_time(acme, issuer, target->host, &cause) : 0;
     return MAX(retry_ms, limit_ms);
 }

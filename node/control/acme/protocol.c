@@ -12,6 +12,8 @@
 #include "node/tls/tls_authority.h"
 #include "proto/codec/scalar.h"
 
+#include <strings.h>
+
 enum {
     TOKEN_MAX = 256,
     AUTHORIZATIONS_MAX = 8,
@@ -82,35 +84,41 @@ static bool fetch_resource(struct acme_session *session, const char *url)
 
 /* ---- before validation ---- */
 
-/* Let's Encrypt certifies IP addresses only with its profile `shortlived`. */
-static const char *profile_for(const struct acme_session *session, const char *host)
-{
-    return host_address_parse(host, NULL) &&
-                   value_at(session->directory, "meta.profiles.shortlived") != NULL
-               ? "shortlived"
-               : session->config->profile;
-}
-
-static bool post_order(struct acme_session *session, const char *host, const char *replaces)
+static json_t *identifier_of(const char *host)
 {
     struct addr address;
     char text[ADDR_TEXT_MAX];
     bool is_ip = host_address_parse(host, &address);
+    return json_pack("{s:s,s:s}", "type", is_ip ? "ip" : "dns", "value",
+                     is_ip ? addr_format_ip(&address, text) : host);
+}
+
+static bool post_order(struct acme_session *session, const struct tls_leaf_spec *leaf,
+                       const char *replaces)
+{
+    const char *profile = session->config->profile;
+    json_t *identifiers = json_array();
+    for (size_t i = 0; i < leaf->host_count; i++) {
+        (void)json_array_append_new(identifiers, identifier_of(leaf->hosts[i]));
+        /* Let's Encrypt certifies IP addresses only with this profile. */
+        if (host_address_parse(leaf->hosts[i], NULL) &&
+            value_at(session->directory, "meta.profiles.shortlived") != NULL) {
+            profile = "shortlived";
+        }
+    }
     return post_with_lag(session, text_at(session->directory, "newOrder"),
-                         json_pack("{s:[{s:s,s:s}],s:s*,s:s*}", "identifiers", "type",
-                                   is_ip ? "ip" : "dns", "value",
-                                   is_ip ? addr_format_ip(&address, text) : host, "replaces",
-                                   replaces, "profile", profile_for(session, host)),
+                         json_pack("{s:o,s:s*,s:s*}", "identifiers", identifiers, "replaces",
+                                   replaces, "profile", profile),
                          false);
 }
 
 /* CAs refuse `replaces` with alreadyReplaced, unauthorized, malformed, 404 or 500, for example if
  * another account ordered that certificate. The renewal must not depend on it. */
-static bool place_order(struct acme_session *session, const json_t *record)
+static bool place_order(struct acme_session *session, const struct tls_leaf_spec *leaf,
+                        const char *replaces)
 {
-    const char *host = text_at(record, "host"), *replaces = text_at(record, "replaces");
     if (replaces[0] != '\0' && session_has_renewal_info(session)) {
-        if (post_order(session, host, replaces)) {
+        if (post_order(session, leaf, replaces)) {
             return true;
         }
         if (session->failure != ACME_REJECTED && session->status != 404 && session->status != 409 &&
@@ -118,7 +126,7 @@ static bool place_order(struct acme_session *session, const json_t *record)
             return false;
         }
     }
-    bool ok = post_order(session, host, NULL);
+    bool ok = post_order(session, leaf, NULL);
     if (session->status == 500) {
         session->failure = ACME_UNAVAILABLE; /* the CA has not contacted the host yet */
     }
@@ -127,8 +135,9 @@ static bool place_order(struct acme_session *session, const json_t *record)
 
 static bool create_order(struct acme_session *session, json_t *record)
 {
-    const char *host = text_at(record, "host");
-    if (!place_order(session, record)) {
+    const char *hosts[REQUEST_HOSTS_MAX];
+    const struct tls_leaf_spec spec = record_leaf_spec(record, hosts);
+    if (!place_order(session, &spec, text_at(record, "replaces"))) {
         return false;
     }
     if (session->location[0] == '\0') {
@@ -136,7 +145,6 @@ static bool create_order(struct acme_session *session, json_t *record)
     }
     struct err_info err = {0};
     struct tls_request request;
-    const struct tls_leaf_spec spec = {.hosts = &host, .host_count = 1, .curve = "P-256"};
     if (tls_request_generate(&spec, &request, &err) != RC_OK) {
         return session_fail(session, ACME_REJECTED, "%s", err.text);
     }
@@ -266,9 +274,73 @@ static bool prepare_authorization(struct acme_session *session, json_t *record, 
     return true;
 }
 
+/* Returns the host of the authorization in the last response, or NULL if it was not ordered. */
+static const char *authorized_host(const struct acme_session *session,
+                                   const struct tls_leaf_spec *leaf)
+{
+    const char *value = text_at(session->json, "identifier.value");
+    bool is_wildcard = json_is_true(json_object_get(session->json, "wildcard")) && value[0] != '*';
+    const char *found = NULL;
+    for (size_t i = 0; i < leaf->host_count && found == NULL; i++) {
+        json_t *identifier = identifier_of(leaf->hosts[i]);
+        const char *ordered = text_at(identifier, "value");
+        if ((!is_wildcard || ordered[0] == '*') &&
+            strcasecmp(is_wildcard ? ordered + 2 : ordered, value) == 0) {
+            found = leaf->hosts[i];
+        }
+        json_decref(identifier);
+    }
+    return found;
+}
+
+/* Sets order.pending, for an order with several hosts. */
+static bool list_pending(struct acme_session *session, json_t *record,
+                         const struct tls_leaf_spec *leaf, const json_t *urls)
+{
+    json_t *pending = json_object();
+    bool ok = true;
+    for (size_t i = 0; ok && i < json_array_size(urls) && i < 2 * (size_t)REQUEST_HOSTS_MAX; i++) {
+        ok = fetch_resource(session, text_of(json_array_get(urls, i)));
+        if (!ok || text_at_is(session->json, "status", "valid")) {
+            continue;
+        }
+        const char *host = authorized_host(session, leaf);
+        if (host == NULL) {
+            ok = session_fail(session, ACME_REJECTED,
+                              "the CA wants to validate %.100s, which was not ordered",
+                              text_at(session->json, "identifier.value"));
+        } else {
+            (void)json_object_set(pending, host, json_array_get(urls, i));
+        }
+    }
+    if (ok) {
+        (void)json_object_set(json_object_get(record, "order"), "pending", pending);
+    }
+    json_decref(pending);
+    return ok;
+}
+
+/* Prepares the authorization of the record's `host`, if it has one that is not valid yet. */
+static bool prepare_host(struct acme_session *session, json_t *record, const json_t *urls)
+{
+    const char *hosts[REQUEST_HOSTS_MAX];
+    const struct tls_leaf_spec leaf = record_leaf_spec(record, hosts);
+    if (leaf.host_count == 1) {
+        return prepare_authorization(session, record, urls);
+    }
+    if (value_at(record, "order.pending") == NULL && !list_pending(session, record, &leaf, urls)) {
+        return false;
+    }
+    json_t *own = json_pack(
+        "[O*]", json_object_get(value_at(record, "order.pending"), text_at(record, "host")));
+    bool ok = prepare_authorization(session, record, own);
+    json_decref(own);
+    return ok;
+}
+
 bool protocol_prepare(struct acme_session *session, json_t *record)
 {
-    const json_t *order = json_object_get(record, "order");
+    json_t *order = json_object_get(record, "order");
     if (!session_open(session) || !(order != NULL ? fetch_resource(session, text_at(order, "url"))
                                                   : create_order(session, record))) {
         return false;
@@ -277,10 +349,11 @@ bool protocol_prepare(struct acme_session *session, json_t *record)
     (void)json_object_del(json_object_get(record, "dns"), "value");
     if (!text_at_is(session->json, "status", "pending") &&
         !text_at_is(session->json, "status", "invalid")) {
+        (void)json_object_del(order, "pending");
         return true;
     }
     json_t *urls = json_incref(json_object_get(session->json, "authorizations"));
-    bool ok = prepare_authorization(session, record, urls);
+    bool ok = prepare_host(session, record, urls);
     json_decref(urls);
     return ok;
 }
@@ -411,11 +484,17 @@ static bool finalize(struct acme_session *session, const json_t *order)
 }
 
 static bool check_validity(struct acme_session *session, const struct tls_cert *cert,
-                           const char *host)
+                           const json_t *record)
 {
+    const char *hosts[REQUEST_HOSTS_MAX];
+    const struct tls_leaf_spec leaf = record_leaf_spec(record, hosts);
+    bool covers = true;
+    for (size_t i = 0; i < leaf.host_count; i++) {
+        covers = covers && tls_cert_covers(cert, hosts[i]);
+    }
     const struct tls_cert_info *info = tls_cert_info(cert);
     int64_t now_s = (int64_t)(time_wall_ms() / 1000);
-    if (!tls_cert_covers(cert, host) || info->not_after <= now_s) {
+    if (!covers || info->not_after <= now_s) {
         return session_fail(session, ACME_REJECTED,
                             "the CA sent a certificate that has expired or is for another host");
     }
@@ -428,7 +507,7 @@ static bool check_validity(struct acme_session *session, const struct tls_cert *
 }
 
 /* A chain that clients would refuse must not replace one that works. */
-static bool check_chain(struct acme_session *session, json_t *order, const char *host)
+static bool check_chain(struct acme_session *session, json_t *order, const json_t *record)
 {
     char *chain = acme_chain_extract(session->body.len > 0 ? session->body.data : "");
     if (chain == NULL) {
@@ -439,7 +518,7 @@ static bool check_chain(struct acme_session *session, json_t *order, const char 
     struct tls_cert *cert = NULL;
     struct err_info err = {0};
     bool ok = tls_cert_read(&source, 1, &cert, &err) == RC_OK
-                  ? check_validity(session, cert, host)
+                  ? check_validity(session, cert, record)
                   : session_fail(session, ACME_REJECTED, "the CA sent an unusable certificate: %s",
                                  err.text);
     if (ok) {
@@ -459,8 +538,14 @@ bool protocol_complete(struct acme_session *session, json_t *record)
     if (session->directory == NULL && !session_open(session)) {
         return false;
     }
-    if ((record_needs_validation(record) && !validate(session, order, text_at(record, "type"))) ||
-        !finalize(session, order)) {
+    if (record_needs_validation(record) && !validate(session, order, text_at(record, "type"))) {
+        return false;
+    }
+    (void)json_object_del(json_object_get(order, "pending"), text_at(record, "host"));
+    if (record_has_hosts_left(record)) {
+        return true;
+    }
+    if (!finalize(session, order)) {
         return false;
     }
     if (!text_at_is(session->json, "status", "valid")) {
@@ -470,5 +555,5 @@ bool protocol_complete(struct acme_session *session, json_t *record)
                             session_problem_text(json_object_get(session->json, "error"), text));
     }
     return post_known(session, text_at(session->json, "certificate"), NULL) &&
-           check_chain(session, order, text_at(record, "host"));
+           check_chain(session, order, record);
 }

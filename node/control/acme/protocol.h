@@ -36,6 +36,12 @@ static inline bool record_needs_validation(const json_t *record)
     return field_exists(record, "challenge") || value_at(record, "dns.value") != NULL;
 }
 
+/* Whether protocol_complete has ended early, because other hosts of a request need validation. */
+static inline bool record_has_hosts_left(const json_t *record)
+{
+    return json_object_size(value_at(record, "order.pending")) > 0;
+}
+
 /* Creates or resumes the order of a host record, and adds the challenge if one is needed. A new
  * order names the certificate in the member `replaces`, if the CA accepts that. */
 bool protocol_prepare(struct acme_session *session, json_t *record);

@@ -6,6 +6,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/acme/job.h"
 #include "node/control/acme/schedule.h"
+#include "node/control/ondemand/on_demand.h"
 
 enum {
     ORDERS_ACTIVE_MAX = 16, /* not counting those that wait for the CA */
@@ -88,7 +89,8 @@ uint64_t acme_plan_work(const struct acme *acme, const struct acme_host *host,
     if (acme_needs_check(acme, target) && !host->passed_check) {
         return plan_check(acme, host, plan);
     }
-    return plan_order(acme, plan, target->is_exempt ? ACME_WORK_RENEW : ACME_WORK_NEW, 0);
+    return plan_order(acme, plan,
+                      target->is_exempt || target->is_early ? ACME_WORK_RENEW : ACME_WORK_NEW, 0);
 }
 
 /* ---- lanes ---- */
@@ -98,7 +100,7 @@ static struct acme_lane *lane_of(struct acme *acme, const struct acme_plan *plan
     struct acme_lane *lane = NULL;
     char key[sizeof(lane->key)];
     (void)snprintf(key, sizeof(key), "%c%d%d%s", 'a' + plan->work, plan->target.uses_dns,
-                   plan->target.is_prepaid, plan->target.namespace_);
+                   plan->target.is_prepaid, plan->target.quota);
     HASH_FIND_STR(acme->lanes, key, lane);
     if (lane == NULL) {
         lane = mem_new(sizeof(*lane));
@@ -185,7 +187,7 @@ static uint64_t lane_wait(const struct acme *acme, const struct acme_plan *plan)
         return 0;
     }
     if (plan->work != ACME_WORK_SLOW) {
-        return target->is_prepaid ? 0 : acme_quota_wait(acme, target->namespace_, time_wall_ms());
+        return target->is_prepaid ? 0 : acme_quota_wait(acme, target->quota, time_wall_ms());
     }
     /* A namespace that has had its turn lets the others go first. */
     uint64_t turn_ms = acme->next_slow_order_ms;
@@ -211,6 +213,12 @@ static void try_lane(struct acme *acme, const struct acme_lane *lane)
     uint64_t wait_ms = lane_wait(acme, &plan);
     agenda_set(&acme->queues[work], &host->lane->turn, now_ms + wait_ms);
     if (wait_ms > 0) {
+        return;
+    }
+    if (plan.target.is_on_demand && !plan.target.resumes &&
+        !on_demand_confirm(acme->control, host->name)) {
+        plan.work = ACME_WORK_NONE; /* until the next examination */
+        acme_queue_set(acme, host, &plan);
         return;
     }
     acme_job_start(acme, host, work, &plan.target);

@@ -20,6 +20,10 @@
  *                          ready (`visible` plus propagationDelay)},
  *                        cached {name, from, until} (when the CA may have these TXT values cached),
  *                        issued {fingerprint, holdUntil, rapid (consecutive immediate renewals)}
+ *                        For a request, HOST is `name` (@NAME), `host` is being validated, and
+ *                        there are leaf {hosts {host: true}, curve or rsaBits} and
+ *                        order {pending {host: authorization}, next (`host` has not begun)}.
+ *   issued/NAMESPACE/@NAME  chain, key, issuer, leaf: the certificate of a request
  *   renewal/NAMESPACE/HOST  certificate (fingerprint), start, end, explanation, checked, next,
  *                        config, failures, error
  *   txt/DIGEST           owner (the id of a host record), provider, destination, zone, name, value,
@@ -44,16 +48,18 @@
 #include "admin/server/admin.h"
 #include "gossip/core/row.h"
 #include "node/control/module/control.h"
+#include "proto/codec/json_path.h"
 #include "proto/validate/cluster_ca.h"
 
 #include <string.h>
 
-#define ACME_TXT_PREFIX   "txt/"
-#define ACME_QUOTA_PREFIX "quota/"
-#define ACME_LIMIT_PREFIX "limit/"
-#define ACME_ROOT_PREFIX  CLUSTER_CA_ISSUER "/"
-#define ACME_REACHABLE_ID "reachable"
-#define ACME_CHECK_TOKEN  "skein-check"
+#define ACME_TXT_PREFIX    "txt/"
+#define ACME_QUOTA_PREFIX  "quota/"
+#define ACME_ISSUED_PREFIX "issued/"
+#define ACME_LIMIT_PREFIX  "limit/"
+#define ACME_ROOT_PREFIX   CLUSTER_CA_ISSUER "/"
+#define ACME_REACHABLE_ID  "reachable"
+#define ACME_CHECK_TOKEN   "skein-check"
 
 enum record_subset {
     RECORDS_CHALLENGED,
@@ -78,6 +84,12 @@ struct acme_records {
 static inline const char *record_key(const char *id, const char *prefix)
 {
     return strncmp(id, prefix, strlen(prefix)) == 0 ? id + strlen(prefix) : NULL;
+}
+
+/* The name of the acme_host of a host record. */
+static inline const char *record_name(const json_t *record)
+{
+    return text_at_or(record, "name", text_at(record, "host"));
 }
 
 static inline void record_drop_order(json_t *record)

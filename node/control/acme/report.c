@@ -4,7 +4,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/acme.h"
+#include "node/control/acme/schedule.h"
 #include "node/control/module/findings.h"
 #include "node/control/status/status.h"
 
@@ -30,8 +30,9 @@ static void add_waits(const struct acme *acme, const struct acme_target *target,
     uint64_t now_ms = time_wall_ms();
     const char *cause = target->resumes ? text_at_or(target->record, "dns.waiting", NULL) : NULL;
     if (!target->is_exempt) {
-        uint64_t end_ms = acme_limit_time(acme, target->issuer, target->host, &cause);
-        uint64_t quota_ms = now_ms + acme_quota_wait(acme, target->namespace_, now_ms);
+        uint64_t end_ms =
+            target->is_early ? 0 : acme_limit_time(acme, target->issuer, target->host, &cause);
+        uint64_t quota_ms = now_ms + acme_quota_wait(acme, target->quota, now_ms);
         if (quota_ms >= end_ms && !target->is_prepaid) {
             end_ms = quota_ms;
             cause = "the namespace has used its quota of orders (Settings.acme.namespaceOrders)";
@@ -71,7 +72,8 @@ static struct progress progress_of(const struct acme *acme, const struct acme_ta
                                 .cause = ACME_CAUSE_CLUSTER_CA};
     if (target->issuer != NULL) {
         const json_t *account = acme_account(acme, target->issuer);
-        const json_t *failed = error_of(account) != NULL ? account : target->record;
+        const json_t *record = target->is_edited ? NULL : target->record;
+        const json_t *failed = error_of(account) != NULL ? account : record;
         progress.error = error_of(failed);
         progress.cause = failed == account ? ACME_CAUSE_ACCOUNT
                                            : cause_of_order(json_object_get(failed, "retry"));
@@ -88,6 +90,28 @@ static struct progress progress_of(const struct acme *acme, const struct acme_ta
     }
     progress.next_ms = progress.next_ms > now_ms ? progress.next_ms : 0;
     return progress;
+}
+
+const char *acme_target_error(const struct acme *acme, const struct acme_target *target)
+{
+    const struct progress progress = progress_of(acme, target);
+    bool is_under_way = progress.next_ms == 0 && progress.failures <= 1 &&
+                        progress.cause != ACME_CAUSE_ACCOUNT && target->denial == NULL &&
+                        (target->issuer == NULL || !acme_needs_check(acme, target) ||
+                         !field_exists(target->record, "check"));
+    return is_under_way ? NULL : progress.error;
+}
+
+/* A host that another certificate covers has the status of that one. */
+static void reported_target(const struct acme *acme, const char *route_id, const char *host,
+                            struct acme_target *ret_target)
+{
+    acme_target_of(acme, route_id, host, ret_target);
+    struct acme_target cover;
+    if (ret_target->cover[0] != '\0' &&
+        acme_host_target(acme, ret_target->cover, ret_target->namespace_, &cover)) {
+        *ret_target = cover;
+    }
 }
 
 static Skein__Time *time_or_null(uint64_t wall_ms)
@@ -116,38 +140,48 @@ static void add_addresses(Skein__RouteAcmeStatus *status, json_t *addresses)
     }
 }
 
-static Skein__RouteAcmeStatus *host_status(const struct acme *acme, const char *route_id,
-                                           const char *host)
+static Skein__RouteAcmeStatus *target_status(const struct acme *acme,
+                                             const struct acme_target *target)
 {
-    struct acme_target target;
-    acme_target_of(acme, route_id, host, &target);
-    const struct progress progress = progress_of(acme, &target);
+    const struct progress progress = progress_of(acme, target);
     Skein__RouteAcmeStatus *status = mem_new(sizeof(*status));
     skein__route_acme_status__init(status);
     status->has_state = true;
     status->state = progress.state;
-    const char *slash = strchr(target.certificate_id, '/');
+    const char *slash = strchr(target->certificate_id, '/');
     status->certificate = slash != NULL ? mem_strdup(slash + 1) : NULL;
-    status->not_after = time_or_null(target.not_after_ms);
+    status->not_after = time_or_null(target->not_after_ms);
     status->next_attempt = time_or_null(progress.next_ms);
     status->has_failures = progress.failures > 0;
     status->failures = (uint32_t)progress.failures;
-    status->renewal_window_start = time_or_null(field_number(target.renewal, "start"));
-    status->renewal_window_end = time_or_null(field_number(target.renewal, "end"));
-    status->renewal_explanation = text_or_null(target.renewal, "explanation");
-    status->renewal_info_error = text_or_null(target.renewal, "error");
-    status->challenge = target.challenge != NULL ? mem_strdup(target.challenge) : NULL;
-    status->dns_provider = target.provider != NULL ? mem_strdup(target.provider->name) : NULL;
-    status->message = progress.error != NULL ? mem_strdup(progress.error) : NULL;
-    if (target.annotation != NULL) {
-        status->issuer =
-            mem_strdup(record_key(target.annotation, ACME_ROOT_PREFIX) != NULL ? CLUSTER_CA_ISSUER
-                                                                               : target.annotation);
+    status->renewal_window_start = time_or_null(field_number(target->renewal, "start"));
+    status->renewal_window_end = time_or_null(field_number(target->renewal, "end"));
+    status->renewal_explanation = text_or_null(target->renewal, "explanation");
+    status->renewal_info_error = text_or_null(target->renewal, "error");
+    status->challenge = target->challenge != NULL ? mem_strdup(target->challenge) : NULL;
+    status->dns_provider = target->provider != NULL ? mem_strdup(target->provider->name) : NULL;
+    if (progress.error != NULL && target->request != NULL && target->host != NULL) {
+        status->message = mem_printf("%s: %s", target->host, progress.error);
+    } else if (progress.error != NULL) {
+        status->message = mem_strdup(progress.error);
     }
-    if (status->message != NULL && target.denial == NULL && target.issuer != NULL) {
-        add_addresses(status, json_object_get(target.record, "pointsTo"));
+    if (target->annotation != NULL) {
+        status->issuer = mem_strdup(record_key(target->annotation, ACME_ROOT_PREFIX) != NULL
+                                        ? CLUSTER_CA_ISSUER
+                                        : target->annotation);
+    }
+    if (status->message != NULL && target->denial == NULL && target->issuer != NULL) {
+        add_addresses(status, json_object_get(target->record, "pointsTo"));
     }
     return status;
+}
+
+static Skein__RouteAcmeStatus *host_status(const struct acme *acme, const char *route_id,
+                                           const char *host)
+{
+    struct acme_target target;
+    reported_target(acme, route_id, host, &target);
+    return target_status(acme, &target);
 }
 
 static const char *label_of(const struct acme *acme, const char *route_id)
@@ -175,6 +209,52 @@ static void report_route(const struct acme *acme, const struct object *route)
         mem_free(text);
     }
     alias_warnings_finish(&warnings);
+}
+
+static void report_request(const struct acme *acme, const struct object *object)
+{
+    const Skein__Metadata *metadata = object->message->metadata;
+    char id[ACME_ID_SIZE];
+    (void)snprintf(id, sizeof(id), "%s/%c%s", metadata->namespace_, ACME_REQUEST_MARK,
+                   metadata->name);
+    if (acme_route_find(acme, id) != NULL) {
+        Skein__CertificateStatus *status = (Skein__CertificateStatus *)object->message->status;
+        status->acme = host_status(acme, id, NULL);
+        status_warn(object,
+                    status->acme->message != NULL ? mem_strdup(status->acme->message) : NULL);
+    }
+}
+
+/* The Certificate of a single host shows the progress of its route or approval. */
+static void report_generated(const struct acme *acme, const struct object *object)
+{
+    Skein__CertificateStatus *status = (Skein__CertificateStatus *)object->message->status;
+    struct acme_target target;
+    struct addr address;
+    for (size_t i = 0; i < status->n_names && status->acme == NULL; i++) {
+        const char *name = status->names[i];
+        bool is_ipv6 =
+            strchr(name, ':') != NULL && addr_parse_ip(name, strlen(name), &address) == RC_OK;
+        char *host = is_ipv6 ? mem_printf("[%s]", name) : mem_strdup(name);
+        if (acme_host_target(acme, host, object->message->metadata->namespace_, &target) &&
+            strcmp(target.certificate_id, object->id) == 0) {
+            status->acme = target_status(acme, &target);
+        }
+        mem_free(host);
+    }
+}
+
+static void report_demand(const struct acme *acme, const struct object *route)
+{
+    json_t *errors = json_object_get(acme->demand_errors, route->id);
+    void *first = json_object_iter(errors);
+    if (first != NULL) {
+        status_warn(
+            route,
+            mem_printf("on demand: orders for approved names fail (%zu), such as that for %s: %s",
+                       json_object_size(errors), json_object_iter_key(first),
+                       text_of(json_object_iter_value(first))));
+    }
 }
 
 struct txt_summary {
@@ -233,6 +313,22 @@ static void report_providers(const struct acme *acme, const struct object *setti
     }
 }
 
+enum { ISSUER_LABEL_SIZE = NAME_MAX_BYTES + 16 };
+
+/* Names a CA in a warning, or as the subject of a problem. */
+static void label_issuer(const struct acme_issuer *issuer, bool is_subject,
+                         char out[ISSUER_LABEL_SIZE])
+{
+    if (issuer->name != NULL) {
+        (void)snprintf(out, ISSUER_LABEL_SIZE, is_subject ? "acme.issuers.%s" : "ACME issuer %s",
+                       issuer->name);
+    } else if (issuer != issuer->first) {
+        (void)snprintf(out, ISSUER_LABEL_SIZE, is_subject ? "acme.fallback" : "ACME fallback");
+    } else {
+        (void)snprintf(out, ISSUER_LABEL_SIZE, is_subject ? "acme" : "ACME");
+    }
+}
+
 static void report_settings(const struct acme *acme, const struct object *settings)
 {
     Skein__SettingsStatus *status = (Skein__SettingsStatus *)settings->message->status;
@@ -251,7 +347,8 @@ static void report_settings(const struct acme *acme, const struct object *settin
     for (size_t i = 0; i < acme->issuer_count; i++) {
         const json_t *account = acme_account(acme, &acme->issuers[i]);
         const Skein__AcmeEab *eab = acme->issuers[i].config.eab;
-        const char *label = i == 0 ? "ACME" : "ACME fallback";
+        char label[ISSUER_LABEL_SIZE];
+        label_issuer(&acme->issuers[i], false, label);
         if (error_of(account) != NULL) {
             status_warn(settings, mem_printf("%s: %s", label, error_of(account)));
         } else if (text_at_is(account, "registered", acme->config_digest) &&
@@ -270,9 +367,15 @@ static void report_settings(const struct acme *acme, const struct object *settin
 void acme_status(const void *self, const struct object *object)
 {
     const struct acme *acme = self;
-    if (object->kind->descriptor == &skein__route__descriptor &&
-        acme_route_find(acme, object->id) != NULL) {
-        report_route(acme, object);
+    if (object->kind->descriptor == &skein__route__descriptor) {
+        if (acme_route_find(acme, object->id) != NULL) {
+            report_route(acme, object);
+        }
+        report_demand(acme, object);
+    } else if (certificate_request_of(object) != NULL) {
+        report_request(acme, object);
+    } else if (acme_issuer(object) != NULL) {
+        report_generated(acme, object);
     } else if (object->kind->descriptor == &skein__settings__descriptor &&
                (acme->config != NULL || acme->cluster_ca != NULL)) {
         report_settings(acme, object);
@@ -316,18 +419,22 @@ void acme_route_update(struct acme *acme, struct acme_route *route)
         [SKEIN__ROUTE_ACME_STATUS__STATE__Blocked] = 2,
         [SKEIN__ROUTE_ACME_STATUS__STATE__Failed] = 3,
     };
-    const Skein__RouteSpec *spec = acme_route_spec(acme, route->id);
+    const Skein__RouteSpec *spec = route->is_request ? NULL : acme_route_spec(acme, route->id);
+    size_t count = spec != NULL ? spec->n_aliases + 1 : 1;
     acme_route_clear_error(acme, route);
     route->state = SKEIN__ROUTE_ACME_STATUS__STATE__Issued;
-    for (size_t number = 0; number <= spec->n_aliases && route->error == NULL; number++) {
+    for (size_t number = 0; number < count && route->error == NULL; number++) {
         struct acme_target target;
-        acme_target_of(acme, route->id, acme_host_at(spec, number), &target);
+        reported_target(acme, route->id, acme_host_at(spec, number), &target);
         const struct progress progress = progress_of(acme, &target);
         if (urgency[progress.state] > urgency[route->state]) {
             route->state = progress.state;
         }
-        if (progress.state == SKEIN__ROUTE_ACME_STATUS__STATE__Failed) {
-            route->error = mem_printf("%s: %.300s", target.host, progress.error);
+        /* No metric counts requests, so a blocked one must be a problem too. */
+        if (progress.state == SKEIN__ROUTE_ACME_STATUS__STATE__Failed ||
+            (route->is_request && target.denial != NULL)) {
+            route->error = mem_printf("%s: %.300s", target.host != NULL ? target.host : target.name,
+                                      progress.error);
             route->cause = progress.cause;
             DL_APPEND(acme->failing[route->cause], route);
         }
@@ -355,8 +462,13 @@ static void find_failing_routes(const struct acme *acme, struct findings *findin
             continue;
         }
         for (; route != NULL; route = route->next) {
-            const struct problem_finding finding = {
-                .code = PROBLEM_OrderFailing, .kind = "Route", .subject = route->id};
+            char id[ACME_ID_SIZE];
+            (void)snprintf(id, sizeof(id), "%s/%s", route->namespace_,
+                           strchr(route->id, '/') + 1 + route->is_request);
+            const struct problem_finding finding = {.code = PROBLEM_OrderFailing,
+                                                    .kind =
+                                                        route->is_request ? "Certificate" : "Route",
+                                                    .subject = id};
             findings_add(findings, &finding, "no certificate is issued for %s", route->error);
         }
     }
@@ -367,10 +479,12 @@ void acme_problems(void *self, struct findings *findings)
     const struct acme *acme = self;
     for (size_t i = 0; acme->config != NULL && i < acme->issuer_count; i++) {
         const char *error = error_of(acme_account(acme, &acme->issuers[i]));
+        char subject[ISSUER_LABEL_SIZE];
+        label_issuer(&acme->issuers[i], true, subject);
         const struct problem_finding finding = {
             .code = PROBLEM_IssuerFailing,
             .kind = "Cluster",
-            .subject = i == 0 ? "acme" : "acme.fallback",
+            .subject = subject,
             .severity = acme->account_users > 0 ? SEVERITY_WARNING : SEVERITY_NOTICE};
         if (error != NULL) {
             findings_add(findings, &finding, "%s", error);

@@ -11,7 +11,7 @@
 
 #include "node/control/acme/acme.h"
 
-/* A name that has a route with an automatic certificate, or a record. */
+/* A request, or a name that has a route with an automatic certificate, an approval or a record. */
 struct acme_host {
     UT_hash_handle hh;
     struct agenda_entry timer;         /* in acme->timers */
@@ -23,9 +23,10 @@ struct acme_host {
     struct acme_job *job;
     char **namespaces; /* of those routes and records; nearly always one */
     size_t namespace_count;
-    char *txt_name;    /* not NULL while the host is in acme->dns_writers */
-    uint64_t check_ms; /* when acme.checkHosts tries again */
-    uint32_t number;   /* keeps the order of arrival */
+    char *txt_name;     /* not NULL while the host is in acme->dns_writers */
+    char *demand_route; /* the id of the route that has approved the name, or NULL */
+    uint64_t check_ms;  /* when acme.checkHosts tries again */
+    uint32_t number;    /* keeps the order of arrival */
     bool passed_check;
     bool has_changed; /* since the last examination */
     bool is_due;
@@ -49,8 +50,10 @@ void acme_host_marked(void *acme, const char *name);
 void acme_hosts_touch(struct acme *acme, bool only_due);
 /* `spec` is NULL for a deleted route. */
 void acme_route_changed(struct acme *acme, const char *id, const Skein__RouteSpec *spec);
+/* Adds or removes the entry of a request in acme->routes. */
+void acme_request_track(struct acme *acme, const char *id, bool exists);
 
-/* Returns whether a route of the namespace may have a certificate for the host. */
+/* Returns whether the namespace wants, and may have, a certificate for the host. */
 bool acme_host_target(const struct acme *acme, const char *name, const char *namespace_,
                       struct acme_target *ret_target);
 /* Updates the host's timer and queues. Frees a host that nothing refers to. */
@@ -58,6 +61,14 @@ void acme_host_examine(struct acme *acme, struct acme_host *host, struct acme_pl
 /* Examines hosts and routes for a few milliseconds. Returns false if some are left. */
 bool acme_hosts_turn(struct acme *acme);
 void acme_hosts_free(struct acme *acme);
+
+/* ---- demand.c ---- */
+
+void acme_demand_attach(struct control *control, bool attaches);
+/* Returns false unless a route has approved the name. The target borrows the name. */
+bool acme_demand_target(const struct acme *acme, const char *name, struct acme_target *ret_target);
+/* Updates demand_route and acme->demand_errors. `target` is NULL if the name has no approval. */
+void acme_demand_note(struct acme *acme, struct acme_host *host, const struct acme_target *target);
 
 /* ---- queues.c ---- */
 

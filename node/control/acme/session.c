@@ -147,7 +147,11 @@ const char *session_problem_text(const json_t *problem, char out[ACME_ERROR_SIZE
     const char *more =
         text_at(json_array_get(json_object_get(problem, "subproblems"), 0), "detail");
     bool adds = strstr(detail, more) == NULL;
-    (void)snprintf(out, ACME_ERROR_SIZE, "%s%s%s",
+    /* The page comes first, since long messages are cut (RFC 8555 section 7.3.3). */
+    const char *page = text_at(problem, "instance");
+    bool has_page = strcmp(problem_type(problem), "userActionRequired") == 0 && page[0] != '\0';
+    (void)snprintf(out, ACME_ERROR_SIZE, "%s%.500s%s%s%s%s", has_page ? "a person must visit " : "",
+                   has_page ? page : "", has_page ? " - " : "",
                    detail[0] != '\0' ? detail : problem_type(problem), adds ? ": " : "",
                    adds ? more : "");
     return out;

@@ -11,18 +11,18 @@
 
 struct wildcard_index {
     const struct routing *routing;
-    const struct acme_records *records;
+    const struct acme *acme;
     /* Maps a suffix such as ".example.com" to {namespace: true}. It has the suffixes of
-     * wildcard hosts, and of those that only have an ACME record left. NULL: not built. */
+     * wildcards that a route, a request or an ACME record has. NULL: not built. */
     json_t *owners;
     bool is_stale; /* a change may not have been flushed when `owners` was built */
 };
 
-struct wildcard_index *wildcard_index_new(const struct acme_records *records)
+struct wildcard_index *wildcard_index_new(const struct acme *acme)
 {
     struct wildcard_index *index = mem_new(sizeof(*index));
-    index->routing = records->control->routing;
-    index->records = records;
+    index->routing = acme->control->routing;
+    index->acme = acme;
     return index;
 }
 
@@ -55,7 +55,8 @@ static bool affects_index(const struct wildcard_index *index, const struct objec
     const ProtobufCMessageDescriptor *type = object->kind->descriptor;
     if (type != &skein__route__descriptor) {
         return type == &skein__settings__descriptor || type == &skein__namespace__descriptor ||
-               type == &skein__shard__descriptor || type == &skein__listener__descriptor;
+               type == &skein__shard__descriptor || type == &skein__listener__descriptor ||
+               certificate_request_of(object) != NULL;
     }
     const Skein__RouteSpec *spec = route_spec(object);
     bool affects = index->owners == NULL || spec == NULL || is_indexed(index, spec->host);
@@ -111,9 +112,15 @@ static void build_index(struct wildcard_index *index)
     index->owners = json_object();
     const char *id;
     json_t *record;
-    json_object_foreach(index->records->subsets[RECORDS_WILDCARDS], id, record)
+    json_object_foreach(index->acme->records.subsets[RECORDS_WILDCARDS], id, record)
     {
         (void)json_object_set_new(index->owners, text_at(record, "host") + 1, json_object());
+    }
+    json_object_foreach(index->acme->requested, id, record)
+    {
+        if (id[0] == '*') {
+            (void)json_object_set_new(index->owners, id + 1, json_object());
+        }
     }
     for (const struct host *host = index->routing->hosts; host != NULL; host = host->hh.next) {
         if (strncmp(host->name, "*.", 2) == 0) {
@@ -144,12 +151,6 @@ bool wildcard_is_used(struct wildcard_index *index, const char *namespace_, cons
     return field_exists(owners_below(index, wildcard), namespace_);
 }
 
-static bool wildcard_covers(const char *wildcard, const char *name)
-{
-    const char *suffix = strchr(name, '.');
-    return name[0] != '*' && suffix != NULL && strcmp(suffix, wildcard + 1) == 0;
-}
-
 static bool covers_denied_domain(const struct routing *routing, const char *wildcard)
 {
     char domain[NAME_LONG_MAX_BYTES + 1];
@@ -157,7 +158,7 @@ static bool covers_denied_domain(const struct routing *routing, const char *wild
     const Skein__Admission *admission = settings != NULL ? settings->admission : NULL;
     for (size_t i = 0; admission != NULL && i < admission->n_denied_domains; i++) {
         if (host_canonical(admission->denied_domains[i], domain, NULL) == RC_OK &&
-            wildcard_covers(wildcard, domain)) {
+            acme_wildcard_covers(wildcard, domain)) {
             return true;
         }
     }
@@ -171,7 +172,7 @@ static bool covers_reserved_domain(const Skein__Acme *config, const char *namesp
         const Skein__AcmeDns *provider = config->dns[i];
         for (size_t j = 0; provider->n_namespaces > 0 && j < provider->n_domains; j++) {
             const char *denial = NULL;
-            if (wildcard_covers(wildcard, provider->domains[j]) &&
+            if (acme_wildcard_covers(wildcard, provider->domains[j]) &&
                 acme_dns_select(config, namespace_, provider->domains[j], &denial) == NULL) {
                 return true;
             }

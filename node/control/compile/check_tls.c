@@ -21,7 +21,7 @@ static const char missing_key[] =
 
 static void check_keys(const Skein__CertificateSpec *spec, struct faults *faults)
 {
-    if (spec->key == NULL) {
+    if (spec->key == NULL && (spec->request == NULL || spec->chain != NULL)) {
         fault_field(faults, "key", "%s", missing_key);
     }
     for (size_t i = 0; i < spec->n_also; i++) {
@@ -65,7 +65,7 @@ static bool check_certificate(struct cert_checks *checks, const Skein__Certifica
 {
     struct cert_verdict verdict;
     check_keys(spec, faults);
-    if (faults_any(faults)) {
+    if (faults_any(faults) || (spec->request != NULL && spec->chain == NULL)) {
         return true;
     }
     if (!cert_checks_find(checks, spec, &verdict)) {

@@ -10,6 +10,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
+#include "node/control/compile/host_policy.h"
 #include "node/control/impact/impact_https.h"
 #include "node/control/impact/impact_int.h"
 #include "node/control/impact/impact_policies.h"
@@ -22,7 +23,7 @@
 #include "proto/claims.h"
 #include "proto/compat/unknown.h"
 #include "proto/validate/acme.h"
-#include "proto/validate/acme_dns.h"
+#include "proto/validate/certificate_request.h"
 #include "proto/validate/cluster_ca.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/route_waf.h"
@@ -761,28 +762,40 @@ static bool listens_for_https(const struct routing *live)
     return false;
 }
 
+static void predict_request(const struct preview *after, const struct object *object)
+{
+    const Skein__CertificateRequest *request = certificate_request_of(object);
+    const Skein__SettingsSpec *settings = settings_spec_of(after->routing);
+    for (size_t i = 0; request != NULL && i < request->n_hosts; i++) {
+        const char *host = request->hosts[i];
+        const struct host_denial *refusal = host_policy_denial(settings, host);
+        const char *denial = refusal != NULL
+                                 ? refusal->message
+                                 : issuer_denial(settings, object->message->metadata->namespace_,
+                                                 host, request->issuer);
+        if (denial != NULL) {
+            status_warn(object, mem_printf("%s: %s", host, denial));
+            return;
+        }
+    }
+}
+
 /* A preview places no orders, but it knows what would keep them from succeeding. */
 static void predict_acme(const struct preview *after, const struct object *object)
 {
+    predict_request(after, object);
     if (object->kind->descriptor != &skein__route__descriptor ||
         !acme_is_requested(route_spec(object))) {
         return;
     }
     const Skein__SettingsSpec *settings = settings_spec_of(after->routing);
-    bool is_private = route_spec(object)->tls->cluster_ca;
-    if (!is_private && (settings == NULL || settings->acme == NULL)) {
-        status_warn(object, mem_strdup(ACME_NO_CA_TEXT));
-    }
-    static const Skein__Acme unset = SKEIN__ACME__INIT;
-    const Skein__Acme *acme = settings != NULL && settings->acme != NULL ? settings->acme : &unset;
-    const char *host = route_spec(object)->host, *denial = NULL;
-    const char *namespace_ = object->message->metadata->namespace_;
-    if (host != NULL && is_private) {
-        denial =
-            cluster_ca_denial(settings != NULL ? settings->cluster_ca : NULL, namespace_, host);
-    } else if (host != NULL && acme_dns_is_required(acme, host) &&
-               acme_dns_select(acme, namespace_, host, &denial) != NULL) {
-        denial = NULL;
+    const char *host = route_spec(object)->host;
+    const char *issuer = route_spec(object)->tls->cluster_ca ? CLUSTER_CA_ISSUER : NULL;
+    const char *denial = NULL;
+    if (host != NULL) {
+        denial = issuer_denial(settings, object->message->metadata->namespace_, host, issuer);
+    } else if (issuer == NULL && (settings == NULL || settings->acme == NULL)) {
+        denial = ACME_NO_CA_TEXT;
     }
     if (denial != NULL) {
         status_warn(object, mem_strdup(denial));

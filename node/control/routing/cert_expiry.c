@@ -9,7 +9,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/module/findings.h"
 #include "node/control/routing/routing_int.h"
-#include "proto/validate/acme.h"
+#include "proto/validate/certificate_request.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -36,7 +36,7 @@ enum cert_stage cert_stage_of(int64_t not_after_s, int64_t now_s)
 enum cert_stage cert_stage_of_object(const struct object *object, const struct tls_cert_info *info,
                                      int64_t now_s)
 {
-    bool on_schedule = acme_issuer(object) != NULL &&
+    bool on_schedule = certificate_is_managed(object) &&
                        now_s < info->not_after - (info->not_after - info->not_before) / 4;
     return on_schedule ? CERT_STAGE_FAR : cert_stage_of(info->not_after, now_s);
 }

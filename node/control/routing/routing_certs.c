@@ -11,6 +11,7 @@
 #include "node/control/routing/cert_expiry.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/compat/unknown.h"
+#include "proto/validate/certificate_request.h"
 #include "proto/validate/validate.h"
 
 #include <inttypes.h>
@@ -109,7 +110,11 @@ void certs_deinit(struct routing *routing)
     MEM_FREE(routing->certs.policy_warning);
     MEM_FREE(routing->certs.http3_warning);
     HASH_ITER (hh, routing->certs.by_id, cert, next) {
-        ASSERT(cert->users == 1); /* its object's */
+        if (cert->issued != NULL) {
+            tls_cert_unref(cert->issued);
+            cert->users -= cert->object != NULL;
+        }
+        ASSERT(cert->users == 1); /* its object's, or else that of `issued` */
         certs_release(routing, cert);
     }
 }
@@ -129,17 +134,6 @@ struct cert_bucket *certs_bucket(const struct routing *routing, const char *name
     key_of(key, namespace_, name);
     HASH_FIND_STR(routing->certs.by_name, key, bucket);
     return bucket;
-}
-
-static bool is_selected_by_name(const Skein__Metadata *metadata)
-{
-    for (size_t i = 0; i < metadata->n_annotations; i++) {
-        const Skein__Pair *pair = metadata->annotations[i];
-        if (pair->key != NULL && strcmp(pair->key, CERTIFICATE_SELECT_BY_NAME) == 0) {
-            return pair->value == NULL || strcmp(pair->value, "false") != 0;
-        }
-    }
-    return true;
 }
 
 static void names_add(struct routing *routing, struct cert *cert)
@@ -291,8 +285,16 @@ static void cert_read(struct routing *routing, struct cert *cert)
         cert->fault = object_support_text(&cert->object->message->base);
         return;
     }
-    if (parsed != NULL && parsed->tls != NULL &&
-        parsed->object->message->spec == cert->object->message->spec) {
+    bool is_request = certificate_request_of(cert->object) != NULL;
+    struct tls_cert *issued = parsed != NULL ? parsed->issued : cert->issued;
+    if (is_request && issued != NULL) {
+        tls_cert_ref(issued);
+        cert->tls = issued;
+    } else if (is_request && spec->chain == NULL) {
+        cert->fault = mem_strdup("it has not been issued yet");
+        return;
+    } else if (parsed != NULL && parsed->tls != NULL &&
+               parsed->object->message->spec == cert->object->message->spec) {
         tls_cert_ref(parsed->tls);
         cert->tls = parsed->tls;
     } else if (compile_certificate(spec != NULL ? spec : &empty, &cert->tls, &err) != RC_OK) {
@@ -303,7 +305,7 @@ static void cert_read(struct routing *routing, struct cert *cert)
         return;
     }
     track_validity(&routing->certs, cert, (int64_t)(time_wall_ms() / 1000));
-    if (is_selected_by_name(cert->object->message->metadata)) {
+    if (certificate_is_selected_by_name(cert->object->message->metadata)) {
         names_add(routing, cert);
     }
     mark_covered(routing, cert);
@@ -323,6 +325,27 @@ void certs_change(struct routing *routing, const struct object *now, const struc
     }
     if (now == NULL) {
         certs_release(routing, cert); /* that of this function */
+    }
+}
+
+void certs_set_issued(struct routing *routing, const char *id, const struct tls_cert_source *pair)
+{
+    struct cert *cert = certs_use(routing, id);
+    struct tls_cert *before = cert->issued;
+    struct err_info err = {0};
+    cert->issued = NULL;
+    if (pair != NULL && tls_cert_load(pair, 1, &cert->issued, &err) != RC_OK) {
+        log_error("a certificate cannot be used", "certificate=%s reason=\"%s\"", id, err.text);
+    }
+    if (certificate_request_of(cert->object) != NULL) {
+        mark_users(routing, cert);
+        cert_clear(routing, cert);
+        cert_read(routing, cert);
+    }
+    cert->users -= before != NULL;
+    tls_cert_unref(before);
+    if (cert->issued == NULL) {
+        certs_release(routing, cert);
     }
 }
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from support import releases
-from support.acme_ca import Ca, window
-from support.acme_nodes import handshake, reaches, settings, site, start, validate_at
+from support.acme_ca import Ca, problem, window
+from support.acme_nodes import await_request, handshake, reaches, request, settings, site, start, validate_at
 from support.api import apply
 from support.cluster import Cluster
 from support.knot import ALGORITHMS, PRIMARY, SECONDARY, SECRET, Impostor, Knot, Webhook
@@ -146,6 +146,44 @@ def test_a_wildcard_and_its_apex_wait_for_the_secondary(tier, node, ca, knot):
     reaches(node, "slow0", "Pending", "waiting for propagationDelay", "slow0")
     node.api.delete("routes", "slow0", "slow0")
     until(lambda: not knot.query(record("slow0.validation.test")), "the record goes with its route", 60)
+
+
+def test_hosts_below_a_wildcard_place_no_order(node, ca):
+    configure(node, ca, provider())
+    hosts = [f"{name}.one.zone.test" for name in ("a", "b", "c")]
+    apply(node, site("own", host="own.one.zone.test"))
+    reaches(node, "own", "Issued")
+    apply(node, *(site(host[0], host=host) for host in hosts), site("one", host="*.one.zone.test"),
+          site("deep", host="a.b.one.zone.test"))
+    for host in hosts:
+        assert reaches(node, host[0], "Issued")["certificate"] == "acme-wildcard.one.zone.test"
+        until(lambda: handshake(node, host, ca.root), f"{host} is served", 30)
+        assert not ca.orders(host)
+    for name in ("own", "deep"):
+        assert reaches(node, name, "Issued")["certificate"].startswith("acme.")
+    node.api.delete("routes", "one")
+    until(lambda: reaches(node, "a", "Issued")["certificate"] == "acme.a.one.zone.test", "its own certificate", 60)
+
+
+def test_hosts_order_their_own_while_their_wildcard_keeps_failing(node, ca):
+    configure(node, ca, provider(), retryInterval="100ms")
+    ca.intercept = lambda order: problem(400, "rejectedIdentifier", "no") if '"*.' in order.payload else None
+    apply(node, site("a", host="a.two.zone.test"), site("two", host="*.two.zone.test"))
+    assert reaches(node, "a", "Issued")["certificate"] == "acme.a.two.zone.test"
+    assert len(ca.orders("*.two.zone.test")) >= 3
+
+
+def test_a_request_has_a_wildcard_and_its_apex(node, ca, knot):
+    configure(node, ca, provider(domains=["zone.test"]), challenge="Auto")
+    validate_at(ca, node)
+    hosts = ("both.zone.test", "*.both.zone.test", "a.b.both.zone.test")
+    apply(node, request("both", *hosts), site("a", host="a.both.zone.test"))
+    await_request(node, "both", "Issued")
+    assert set(node.api.get("certificates", "both")["status"]["names"]) == set(hosts)
+    until(lambda: handshake(node, "a.both.zone.test", ca.root), "the wildcard is served", 30)
+    assert not ca.orders("a.both.zone.test")
+    cleaned(node, knot, record("both.zone.test"))
+    node.api.delete("certificates", "both")
 
 
 def test_every_algorithm_and_the_most_specific_provider(node, ca, knot):
