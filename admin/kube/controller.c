@@ -14,6 +14,8 @@
 
 enum { TICK_MS = 50, MAINTAIN_MS = 500, CLEAN_MS = 10000, SLOW_PLAN_MS = 1000 };
 
+enum { SHARD_REPLACEMENT_MS = 2000 };
+
 struct controller {
     struct kube *model;
     struct plugin *plugin; /* may be NULL */
@@ -28,7 +30,8 @@ struct controller {
     struct lease lease;
     struct probes *probes;
     bool leads, has_shards;
-    bool is_active; /* it leads, and has compared every object in this session with a node */
+    bool knows_shards; /* as last told to the model */
+    bool is_active;    /* it leads, and has compared every object in this session with a node */
     uint64_t maintain_ms, clean_ms, retry_ms, round_ms;
     uint64_t progress_ms;    /* when on_progress is due; 0 outside a translation */
     size_t rejected_sources; /* as of the last translation */
@@ -95,6 +98,17 @@ static enum kube_tenure had_host(void *arg, const char *key, const char *namespa
 
 static void on_progress(void *arg);
 
+/* A deleted Shard keeps selecting routes until one that replaces it has had time to be stored. */
+static void publish_shard_list(struct controller *self)
+{
+    const struct inputs *inputs = &self->ledger.inputs;
+    bool knows_shards = (inputs->listed & sources_kind_bit("Shard")) != 0 &&
+                        time_mono_ms() >= inputs->gathers_until_ms + SHARD_REPLACEMENT_MS;
+    self->ledger.shards_changed |= knows_shards != self->knows_shards;
+    self->knows_shards = knows_shards;
+    kube_model_set_knows_shards(self->model, knows_shards);
+}
+
 static void translate(struct controller *self)
 {
     struct kube_sink sink = {.arg = self,
@@ -121,8 +135,7 @@ static void translate(struct controller *self)
     services_publish(&self->services, self->model, time_mono_ms());
     addresses_publish(&self->addresses, self->model, time_mono_ms());
     kube_model_set_always_signed(self->model, lease_was_always_signing(&self->lease));
-    kube_model_set_knows_shards(self->model,
-                                (self->ledger.inputs.listed & sources_kind_bit("Shard")) != 0);
+    publish_shard_list(self);
     kube_model_set_unreadable(self->model, self->ledger.inputs.held_namespaces);
     kube_set_oldest_version(self->model, self->ledger.oldest_version);
     tier_publish_holdings(&self->tier, !self->is_active);

@@ -66,14 +66,15 @@ static bool is_ip(const char *text)
     return inet_pton(AF_INET, text, &ip) == 1 || inet_pton(AF_INET6, text, &ip) == 1;
 }
 
+/* Digits and dots are an IP address, or a mistyped one. */
 static bool is_host_name(const char *text)
 {
-    return is_name(text) && !is_ip(text);
+    return is_name(text) && text[strspn(text, "0123456789.")] != '\0';
 }
 
 static bool is_address(const char *text)
 {
-    return is_ip(text) || is_name(text);
+    return is_ip(text) || is_host_name(text);
 }
 
 static bool is_network(const char *text)

@@ -312,6 +312,7 @@ def test_a_release_that_is_limited_to_namespaces(kube, make_ns, pods, objects, r
     (["--namespace=a.b"], "--namespace expects NAME"),
     ([f"--namespace=n{number}" for number in range(33)], "at most 32"),
     (["--route-selector=type in internal"], 'Found "type in internal"'),
+    (["--address=10.0.0.300"], 'Found "10.0.0.300"'),
     (["--canonical-hostname=192.0.2.1"], "--canonical-hostname expects NAME"),
 ])
 def test_wrong_flags_are_refused(kube, flags, message):

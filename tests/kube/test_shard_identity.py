@@ -8,6 +8,7 @@ import pytest
 from gateways import ALL, listener, rule
 from objects import endpoint_slice, ingress, make, route, service, tls_secret
 from routers import Objects, Release, named
+from support import client
 from support.wait import until
 
 GOLD = {"plan": "gold"}
@@ -114,6 +115,8 @@ def test_an_address_of_unknown_nodes_stays_only_if_every_shard_refuses(kube, sha
     objects.expect((item, [MAIN]))
     objects.apply(two_shards(shared, annotations={"skein.dev/addresses": "2001:db8::1, 10.0.0.1"})[0])
     objects.expect((item, ["2001:db8::1", "10.0.0.1"]))
+    objects.apply(two_shards(shared, annotations={"skein.dev/addresses": "10.0.0.300, 10.0.0.5"})[0])
+    objects.expect((item, ["10.0.0.5"]))
 
     for name, value in (("addresses", "Gold.test"), ("addresses", "10.0.0.300"), ("adresses", "gold.test"),
                         ("publish-service", "none"), ("default-certificate", f"{ns}/none"), ("router-name", "a b")):
@@ -151,6 +154,27 @@ def test_a_host_stays_with_its_namespace_while_shards_are_edited(kube, shared, n
     shared.expect({"host.test": 503})  # no Shard selects the owner's Route
     objects.apply(rest)
     shared.expect({"host.test": 200})
+    kube.delete("Route", "rival", rival["metadata"]["namespace"])
+
+
+def test_renaming_a_shard_keeps_its_hosts(kube, shared, ns, make_ns, objects):
+    gold, rest = two_shards(shared)
+    objects.apply(gold, rest, labelled(route(ns, "own", "host.test")))
+    shared.restart(*named("skein"))
+    shared.expect({"host.test": 200}, node=1)
+    rival = objects.apply(route(make_ns(), "rival", "host.test", to="none"))
+    objects.wait_event(rival, "HostAlreadyClaimed")
+    kube.delete("Shard", "gold")
+    objects.apply({**gold, "metadata": {**gold["metadata"], "name": "silver"}})
+    node, seen = shared.tier[1], set()
+
+    def is_renamed():
+        seen.add(client.request(node.http_port, "GET", "/", headers={"Host": "host.test"}).status)
+        return {shard["metadata"]["name"] for shard in node.api.list("shards")} & {"gold", "silver"} == {"silver"}
+
+    until(is_renamed, "only the new Shard is left", 60)
+    objects.assert_settled([rival], shared)
+    assert is_renamed() and seen == {200}
     kube.delete("Route", "rival", rival["metadata"]["namespace"])
 
 

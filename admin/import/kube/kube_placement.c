@@ -229,14 +229,19 @@ static void read_addresses(const struct source *shard, struct source *object, js
         }
     }
     json_t *given = kube_list(kube, kube_annotation_text(shard, "skein.dev/addresses"));
-    bool is_valid = json_array_size(given) <= ADDRESSES_MAX;
+    json_t *valid = json_array();
     KUBE_EACH(address, given)
     {
-        is_valid &= gateway_is_ip(text_of(address)) || is_host_name(text_of(address));
+        if (json_array_size(valid) < ADDRESSES_MAX &&
+            (gateway_is_ip(text_of(address)) || is_host_name(text_of(address)))) {
+            (void)json_array_append(valid, address);
+        }
     }
+    bool is_valid = json_array_size(valid) == json_array_size(given);
     if (json_array_size(given) > 0) {
-        kube_set(placement, "addresses", is_valid ? json_incref(given) : json_array());
+        kube_set(placement, "addresses", json_incref(valid));
     }
+    json_decref(valid);
     if (!is_valid) {
         report_annotation(shard, object, "skein.dev/addresses",
                           "must be up to 16 IP addresses or lower-case host names");
