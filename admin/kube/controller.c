@@ -104,7 +104,11 @@ static void publish_shard_list(struct controller *self)
     const struct inputs *inputs = &self->ledger.inputs;
     bool knows_shards = (inputs->listed & sources_kind_bit("Shard")) != 0 &&
                         time_mono_ms() >= inputs->gathers_until_ms + SHARD_REPLACEMENT_MS;
-    self->ledger.shards_changed |= knows_shards != self->knows_shards;
+    if (knows_shards != self->knows_shards) {
+        self->ledger.shards_changed = true;
+        self->ledger.retry_ms = 0; /* the nodes may have refused to delete it */
+        self->ledger.needs_maintenance = true;
+    }
     self->knows_shards = knows_shards;
     kube_model_set_knows_shards(self->model, knows_shards);
 }
