@@ -31,6 +31,12 @@ X(RequestsRefused, RequestsRefused, NOTICE, PROBLEM_JOINS_STATUS,
 X(HandshakesRefused, HandshakesRefused, CRITICAL, PROBLEM_JOINS_STATUS,
   "Clients refuse the certificate of a host.",
   "Upload a certificate that covers the host, together with its intermediates.")
+X(OnDemandImpaired, OnDemandImpaired, WARNING, 0,
+  "A route with `tls.onDemand` approves no names: its `ask` Backend fails, or a limit is reached.",
+  "Repair what the message names. Stored certificates keep serving, but are not renewed while `ask` fails.")
+X(OnDemandUnrestricted, OnDemandUnrestricted, WARNING, PROBLEM_IS_EVIDENT,
+  "The `ask` Backend of a route permits a random name, so strangers can cause orders.",
+  "Make it respond with 403 or 404 for unknown names, or correct `tls.onDemand.ask.path`.")
 X(CertificateInvalid, CertificateInvalid, CRITICAL, 0,
   "A Certificate that is in use has expired, is not valid yet, or cannot be used.",
   "Replace it with `skeinctl create certificate --force`, or delete it.")

@@ -14,6 +14,7 @@
 #include "proto/codec/export_header.h"
 #include "proto/codec/manifest.h"
 #include "proto/codec/scalar.h"
+#include "proto/validate/route_on_demand.h"
 #include "proto/validate/validate.h"
 
 #include <inttypes.h>
@@ -1028,6 +1029,13 @@ static int check_privileged_fields(struct write *write)
             write->call->admin->count.forbidden++;
             return err_set(&write->err, RC_AUTH,
                            "Route %s: only a cluster admin may write a route with spec.shareHost",
+                           request->id);
+        }
+        if (is_tenant && route_ask(spec) != NULL) {
+            write->call->admin->count.forbidden++;
+            return err_set(&write->err, RC_AUTH,
+                           "Route %s: spec.tls.onDemand needs a token that is not limited to a "
+                           "namespace",
                            request->id);
         }
         const char *host = is_tenant && spec != NULL ? find_catch_all(spec) : NULL;

@@ -110,6 +110,7 @@ enum look_result judge_status(struct judge *judge, uint16_t status, char why[LOO
                    ? say(why, LOOK_PROTOCOL, "too many interim responses")
                    : LOOK_PENDING;
     }
+    judge->status = status;
     if (!check_spec_wants_status(judge->spec, status)) {
         (void)snprintf(why, LOOK_TEXT_MAX, "status %u", (unsigned)status);
         return LOOK_STATUS;

@@ -42,7 +42,8 @@ const char *look_result_label(enum look_result result);
 struct judge {
     const struct check_spec *spec; /* borrowed */
     bool in_body;
-    bool has_text; /* spec->body was found */
+    bool has_text;   /* spec->body was found */
+    uint16_t status; /* of the final response; 0: none yet */
     uint32_t interims;
     size_t searched;     /* see struct h1_tidy */
     struct buf head;     /* bytes of a head that is not complete */

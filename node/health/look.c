@@ -417,3 +417,8 @@ const char *look_waits_for(const struct look *look)
                ? "TLS handshake"
                : "response";
 }
+
+uint16_t look_status(const struct look *look)
+{
+    return look->judge.status;
+}

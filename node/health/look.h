@@ -45,6 +45,9 @@ MUST_CHECK enum look_result look_start(const struct look_ask *ask, struct look *
 /* What it waits for: "connect", "TLS handshake", "response". Static. */
 const char *look_waits_for(const struct look *look);
 
+/* The status of the HTTP response, or 0. It may also be called from within `done`. */
+uint16_t look_status(const struct look *look);
+
 /* End it without a word. */
 void look_cancel(struct look *look);
 

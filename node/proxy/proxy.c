@@ -27,6 +27,7 @@
 #include "node/proxy/worker/challenges.h"
 #include "node/proxy/worker/datagram_group.h"
 #include "node/proxy/worker/host_tally.h"
+#include "node/proxy/worker/name_certs.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/wish.h"
 #include "node/tls/crypto.h"
@@ -301,6 +302,7 @@ static void proxy_discard(struct proxy *proxy)
     settings_free(atomic_load_explicit(&proxy->settings, memory_order_relaxed));
     tls_settings_free(atomic_load_explicit(&proxy->tls, memory_order_relaxed));
     challenges_free(atomic_load_explicit(&proxy->challenges, memory_order_relaxed));
+    name_certs_free(proxy->name_certs);
     tls_ring_free(atomic_load_explicit(&proxy->tickets, memory_order_relaxed));
     if (proxy->key_log >= 0) {
         (void)close(proxy->key_log); /* a help for debugging */
@@ -388,6 +390,7 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
     proxy->capacity = (struct proxy_capacity){files / 2, cpu_count()};
     range_budget_init(&proxy->ranges, files);
     proxy->connections.equal_share = (proxy->connections.max + workers - 1) / workers;
+    proxy->name_certs = name_certs_new();
     catalog_init(&proxy->catalog, workers);
     proxy->catalog.filters = filter_table;
     proxy->catalog.on_gone = on_endpoint_gone;

@@ -50,7 +50,8 @@ static void add_services(const ProtobufCMessage *message, struct route_services 
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
         if (field->type != PROTOBUF_C_TYPE_MESSAGE ||
             field->descriptor == &skein__target__descriptor ||
-            field->descriptor == &skein__api_key__descriptor) {
+            field->descriptor == &skein__api_key__descriptor ||
+            field->descriptor == &skein__on_demand__descriptor) {
             continue;
         }
         size_t count = 0;
@@ -65,6 +66,9 @@ void route_services(const Skein__RouteSpec *spec, struct route_services *ret_ser
 {
     ret_services->count = 0;
     add_services(&spec->base, ret_services);
+    if (spec->tls != NULL && spec->tls->on_demand != NULL) {
+        add_services(&spec->tls->on_demand->base, ret_services); /* last: mirrors stay first */
+    }
 }
 
 const char *route_identity_header(const Skein__RouteAuth *auth, size_t index)

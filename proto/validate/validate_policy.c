@@ -29,6 +29,10 @@ static bool check_allowed_fields(struct faults *faults, const Skein__RouteSpec *
             allowed = false;
         }
     }
+    if (fields->tls != NULL && fields->tls->on_demand != NULL) {
+        fault_field(faults, "tls.onDemand", "is not allowed in a Policy: set it on the Route");
+        allowed = false;
+    }
     return allowed;
 }
 

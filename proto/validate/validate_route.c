@@ -13,6 +13,7 @@
 #include "proto/validate/header_conditions.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/route_cache.h"
+#include "proto/validate/route_on_demand.h"
 #include "proto/validate/route_tls.h"
 #include "proto/validate/route_waf.h"
 
@@ -523,6 +524,7 @@ void validate_route(const ProtobufCMessage *message, struct faults *faults)
     check_skip_inherited(faults, spec);
     check_tls(faults, spec);
     acme_check_route(faults, spec);
+    on_demand_check_route(faults, (const void *)message);
     check_match(faults, spec->match);
     check_match_groups(faults, &spec->base, spec->match);
     if (spec->respond != NULL) {

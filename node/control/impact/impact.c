@@ -25,6 +25,7 @@
 #include "proto/validate/acme_dns.h"
 #include "proto/validate/cluster_ca.h"
 #include "proto/validate/route_auth.h"
+#include "proto/validate/route_on_demand.h"
 #include "proto/validate/route_waf.h"
 
 #include <stdio.h>
@@ -212,7 +213,9 @@ static struct verdict judge_route(const struct routing *routing, const struct ro
         const char *name = services.targets[i]->backend;
         bool is_optional_waf = spec->waf != NULL && name == spec->waf->backend &&
                                (!waf_blocks(spec->waf) || spec->waf->fail_open);
-        if (!is_optional_waf && (spec->fallback == NULL || name != spec->fallback->backend) &&
+        bool is_ask = route_ask(spec) != NULL && name == route_ask(spec)->backend;
+        if (!is_optional_waf && !is_ask &&
+            (spec->fallback == NULL || name != spec->fallback->backend) &&
             (spec->error_backend == NULL || name != spec->error_backend->backend)) {
             judge_backend(
                 &verdict,

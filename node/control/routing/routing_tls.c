@@ -148,6 +148,24 @@ static bool names_certificate(const struct route *route)
            (cert->tls != NULL && (strcmp(host, "*") == 0 || tls_cert_covers(cert->tls, host)));
 }
 
+static bool has_on_demand(const struct route *route)
+{
+    if (!is_terminated(route) || route->refused) {
+        return false;
+    }
+    const struct object *object = route_object(route);
+    return route_spec(object)->tls->on_demand != NULL &&
+           (route->is_packed ? objects_stored(object) : object)->message->metadata->written_by <=
+               SKEIN__METADATA__WRITTEN_BY__Editor;
+}
+
+const struct route *host_on_demand_route(const struct host *host)
+{
+    const struct route *route = host->name[0] == '*' ? oldest(host, has_on_demand) : NULL;
+    return route != NULL && admission_same_namespace(route->id, host_tls_decider(host)->id) ? route
+                                                                                            : NULL;
+}
+
 void host_settle_kinds(struct host *host)
 {
     const struct route *winner = oldest(host, has_tls_mode);
@@ -218,7 +236,8 @@ static void settle_certificate(struct routing *routing, struct host *host,
     if (tls->cert != NULL) {
         tls_cert_ref(tls->cert);
     }
-    bool is_supplied = cert == NULL && table_supplies_certificate(host->table, host->name);
+    bool is_supplied = cert == NULL && (table_supplies_certificate(host->table, host->name) ||
+                                        host_on_demand_route(host) != NULL);
     struct route *route;
     for (route = host->routes; route != NULL; route = route->next) {
         if (!route->admitted || !is_terminated(route)) {
@@ -282,7 +301,10 @@ struct shown_certificate host_shown_certificate(const struct routing *routing,
     const char *namespace_ = route_object(decider)->message->metadata->namespace_;
     struct cert *chosen[TLS_CERT_PAIRS_MAX];
     struct shown_certificate shown = {0};
-    if (choose_certificates(routing, host, decider, chosen) > 0 && chosen[0]->tls != NULL) {
+    bool is_stored =
+        host_on_demand_route(host) != NULL && certs_choose(routing, namespace_, name, chosen) > 0;
+    if (is_stored ||
+        (choose_certificates(routing, host, decider, chosen) > 0 && chosen[0]->tls != NULL)) {
         shown.cert = chosen[0];
     } else {
         shown.cert = listener_certificate(host->table, name);

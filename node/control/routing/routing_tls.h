@@ -32,6 +32,9 @@ void host_tls_deinit(struct host_tls_plan *plan);
 /* The route that decides the host's TLS policy; NULL if no route terminates TLS. */
 const struct route *host_tls_decider(const struct host *host);
 
+/* The route whose tls.onDemand applies to the host, or NULL. */
+const struct route *host_on_demand_route(const struct host *host);
+
 /* For a host that is an IP address: why it may not get clients without SNI (static), or NULL. */
 const char *host_address_obstacle(const struct host *host);
 /* Whether the host's handshakes ask for a client certificate. */

@@ -43,6 +43,7 @@ static void end_opening(struct quic_conn *conn)
     quic->unvalidated -= !opening->is_validated;
     quic_hello_dequeue(conn);
     wish_cancel(&opening->wish);
+    name_pause_end(&opening->pause);
     tls_quic_free(opening->tls);
     quic_held_free(opening->held);
     buf_deinit(&opening->hello);

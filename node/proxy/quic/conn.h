@@ -17,6 +17,7 @@
 #include "node/proxy/quic/conn_memory.h"
 #include "node/proxy/quic/h3.h"
 #include "node/proxy/quic/quic_steer.h"
+#include "node/proxy/worker/name_certs.h"
 #include "node/proxy/worker/wish.h"
 #include "node/tls/quic/tls_quic.h"
 
@@ -57,10 +58,12 @@ struct quic_opening {
     uint64_t hold_until_ns;
     uint64_t start_ns;
     struct wish wish;
+    struct name_pause pause;
     struct tls_quic *tls;
     bool may_relay;
     bool is_validated; /* by a Retry token */
     bool has_waited;
+    bool has_paused; /* for a certificate */
 };
 
 struct quic_conn {

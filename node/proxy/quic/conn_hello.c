@@ -203,6 +203,39 @@ static void forward(struct quic_conn *conn, const struct host *host, const char 
     conn->state = QUIC_WAITING;
 }
 
+/* ---- waiting for a certificate ---- */
+
+static void on_pause_over(struct name_pause *pause)
+{
+    struct quic_conn *conn = CONTAINER_OF(pause, struct quic_opening, pause)->conn;
+    if (conn->error.kind == QUIC_ERROR_NONE) {
+        decide(conn);
+    }
+}
+
+/* Returns false if the connection can go on now. */
+static bool pause_for_certificate(struct quic_conn *conn, const struct hello_plan *plan)
+{
+    struct worker *worker = conn->mux.worker;
+    struct quic_opening *opening = conn->opening;
+    if (opening->has_paused || handshake_is_queued(&opening->ticket)) {
+        return false;
+    }
+    opening->has_paused = true;
+    opening->pause.on_end = on_pause_over;
+    if (!name_pause_begin(worker, &opening->pause, plan->name, plan->is_approved,
+                          &conn->client.addr)) {
+        return false;
+    }
+    quic_hello_commit(conn);
+    conn->state = QUIC_WAITING;
+    wheel_clear(&worker->io.wheel, &conn->http_timer.entry);
+    worker_deadline(worker, &conn->http_timer.entry,
+                    NAME_PAUSE_MS + worker_tls(worker)->inspect_ms);
+    quic_flush_soon(conn); /* the acknowledgement keeps a relaying node from trying another owner */
+    return true;
+}
+
 /* ---- the decision ---- */
 
 static void decide(struct quic_conn *conn)
@@ -234,6 +267,8 @@ static void decide(struct quic_conn *conn)
         forward(conn, host, name[0] == '\0' && !host->wildcard ? address : name);
     } else if (plan.passthrough != NULL || (plan.host != NULL && plan.host->tls->http3_off)) {
         refuse(conn, &tcp_only, name);
+    } else if (plan.lacks_cert && !hello.offers_acme && pause_for_certificate(conn, &plan)) {
+        return;
     } else if (plan.refusal != NULL) {
         refuse(conn, plan.refusal, name);
     } else if (plan.host != NULL && crash_is_blocked(plan.host->tls->crash_subject)) {

@@ -19,6 +19,7 @@
 #include "node/proxy/worker/host_tally.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/successor.h"
+#include "node/tls/crypto.h"
 
 #include <errno.h>
 #include <unistd.h>
@@ -59,6 +60,7 @@ static int hello_end(struct hello *hello)
     hello->fd = -1;
     DL_DELETE(worker->hellos, hello);
     handshake_queue_remove(&worker->tls_hellos, &hello->ticket);
+    name_pause_end(&hello->pause);
     wheel_clear(&worker->io.wheel, &hello->timer);
     if (hello->watched) {
         poller_remove(&worker->io.poller, fd, &hello->item);
@@ -165,6 +167,13 @@ static void terminate_stream(struct worker *worker, const struct arrival *arriva
 void hello_ticket_domain(const struct hello_plan *plan, uint64_t table, uint8_t *ret_domain)
 {
     hello_domain(plan->host, plan->policy, ret_domain);
+    if (UNLIKELY(plan->name != NULL)) { /* the names of this host have different certificates */
+        uint8_t text[TLS_DIGEST_BYTES + TLS_HELLO_NAME_MAX];
+        size_t len = strnlen(plan->name, TLS_HELLO_NAME_MAX);
+        memcpy(text, ret_domain, TLS_DIGEST_BYTES);
+        memcpy(text + TLS_DIGEST_BYTES, plan->name, len);
+        crypto_sha256(text, TLS_DIGEST_BYTES + len, ret_domain);
+    }
     for (size_t i = 0; i < sizeof(uint64_t); i++) { /* a ticket is valid on one listener */
         ret_domain[i] ^= (uint8_t)(table >> 8 * i);
     }
@@ -256,6 +265,12 @@ const struct host *hello_find_plan(struct worker *worker, uint64_t table, const 
         defaults = &of_listener;
     }
     hello_plan(defaults, host, name[0] != '\0', ret_plan);
+    struct name_match match;
+    if (ret_plan->host != NULL && host->wildcard && ret_plan->passthrough == NULL &&
+        name_certs_find(worker, table, host, name, &match)) {
+        hello_plan_name(defaults, name, match.cert, (int64_t)(time_wall_ms() / 1000), ret_plan);
+        ret_plan->is_approved = match.is_approved;
+    }
     return host;
 }
 
@@ -354,36 +369,15 @@ static void decide(struct worker *worker, const struct arrival *arrival)
 
 /* ---- of hosts that other nodes own ---- */
 
-/* It has waited; nothing is watched. */
-static struct arrival arrive_again(struct worker *worker, const struct tcp_origin *origin)
-{
-    return (struct arrival){.acceptor = unconst(origin->acceptor),
-                            .fd = origin->fd,
-                            .peer = origin->peer,
-                            .local = origin->local,
-                            .start_ns = worker_turn_ns(worker),
-                            .here = true,
-                            .again = true};
-}
-
-void hello_go_on(struct worker *worker, const struct tcp_origin *origin, const char *bytes,
-                 size_t len)
-{
-    struct tls_hello seen;
-    struct arrival arrival = arrive_again(worker, origin);
-    arrival.bytes = bytes;
-    arrival.len = len;
-    enum tls_hello_result result = tls_hello_read((const uint8_t *)bytes, len, &seen);
-    ASSERT(result == TLS_HELLO_OK); /* it was before it waited */
-    arrival.server_name = seen.server_name;
-    decide(worker, &arrival);
-}
-
 void hello_refuse_unserved(struct worker *worker, const struct tcp_origin *origin)
 {
     static const struct hello_refusal unserved = {SHAKE_INTERNAL, STAT_TLS_FAILED, ALERT_INTERNAL,
                                                   "no node that owns this host could be reached"};
-    const struct arrival arrival = arrive_again(worker, origin);
+    const struct arrival arrival = {.acceptor = unconst(origin->acceptor),
+                                    .fd = origin->fd,
+                                    .peer = origin->peer,
+                                    .local = origin->local,
+                                    .start_ns = worker_turn_ns(worker)};
     refuse(worker, &arrival, &unserved);
 }
 
@@ -414,7 +408,9 @@ static struct arrival arrive(struct hello *hello, struct addr *peer, struct addr
     struct arrival arrival = {.acceptor = hello->acceptor,
                               .peer = peer,
                               .local = hello->has_local ? local : NULL,
-                              .start_ns = hello->start_ns};
+                              .start_ns = hello->start_ns,
+                              .here = hello->is_here,
+                              .again = hello->is_here};
     arrival.fd = hello_end(hello);
     return arrival;
 }
@@ -470,6 +466,14 @@ static bool may_begin_handshake(struct worker *worker)
     return now_ns < worker->hello_turn_end_ns;
 }
 
+static void find_plan(const struct hello *hello, const char *name, struct hello_plan *ret_plan)
+{
+    char text[ADDR_TEXT_MAX];
+    const char *address = hello_address(name, hello->fd, &hello->local, text);
+    (void)hello_find_plan(hello->worker, hello->acceptor->table, name, address,
+                          !hello->is_here && !hello->acceptor->hop, ret_plan);
+}
+
 /* Returns false if the connection can go on now. Otherwise it waits in the queue or was refused. */
 static bool wait_for_turn(struct hello *hello, const struct tls_hello *seen, const char *bytes,
                           size_t len)
@@ -479,10 +483,7 @@ static bool wait_for_turn(struct hello *hello, const struct tls_hello *seen, con
         return false;
     }
     struct hello_plan plan;
-    char text[ADDR_TEXT_MAX];
-    const char *address = hello_address(seen->server_name, hello->fd, &hello->local, text);
-    (void)hello_find_plan(worker, hello->acceptor->table, seen->server_name, address,
-                          !hello->acceptor->hop, &plan);
+    find_plan(hello, seen->server_name, &plan);
     if (plan.refusal != NULL || plan.cert == NULL) {
         return false;
     }
@@ -551,6 +552,54 @@ static void begin_queued(struct worker *worker)
     }
 }
 
+/* ---- waiting for a certificate ---- */
+
+static void on_pause_over(struct name_pause *pause)
+{
+    struct hello *hello = CONTAINER_OF(pause, struct hello, pause);
+    struct tls_hello seen;
+    size_t len = copy_gathered(hello);
+    const char *bytes = hello->worker->io.scratch;
+    enum tls_hello_result result = tls_hello_read((const uint8_t *)bytes, len, &seen);
+    ASSERT(result == TLS_HELLO_OK); /* it was before the pause */
+    if (!wait_for_turn(hello, &seen, bytes, len)) {
+        hello_finish(hello, result, &seen, bytes, len);
+    }
+}
+
+/* Returns false if the connection can go on now. The CA's validation never waits for its own order.
+ */
+static bool pause_for_certificate(struct hello *hello, const struct tls_hello *seen,
+                                  const char *bytes, size_t len)
+{
+    struct worker *worker = hello->worker;
+    const char *name = seen->server_name;
+    if (LIKELY(!name_certs_are_used(worker)) || name[0] == '\0' || seen->offers_acme) {
+        return false;
+    }
+    struct hello_plan plan;
+    find_plan(hello, name, &plan);
+    if (!plan.lacks_cert ||
+        peer_block_reason(worker, &hello->peer, hello->acceptor->table, name) != REASON_NONE) {
+        return false;
+    }
+    hello->pause.on_end = on_pause_over;
+    if (!name_pause_begin(worker, &hello->pause, name, plan.is_approved, &hello->peer)) {
+        return false;
+    }
+    if (hello->in.len == 0) {
+        chunkq_put(&worker->io.chunks, &hello->in, bytes, len);
+    }
+    wheel_clear(&worker->io.wheel, &hello->timer);
+    return true;
+}
+
+/* Its ClientHello is whole, so nothing more is read. */
+static bool is_waiting(const struct hello *hello)
+{
+    return handshake_is_queued(&hello->ticket) || name_pause_is_active(&hello->pause);
+}
+
 /* ---- reading ---- */
 
 /* What has come, once. The bytes are in the scratch, or with what came before in the queue. */
@@ -582,7 +631,8 @@ static void hello_read(struct hello *hello)
         }
         return;
     }
-    if (result != TLS_HELLO_OK || !wait_for_turn(hello, &seen, bytes, len)) {
+    if (result != TLS_HELLO_OK || (!pause_for_certificate(hello, &seen, bytes, len) &&
+                                   !wait_for_turn(hello, &seen, bytes, len))) {
         hello_finish(hello, result, &seen, bytes, len);
     }
 }
@@ -590,16 +640,16 @@ static void hello_read(struct hello *hello)
 static void on_events(struct poller_item *item, uint32_t events)
 {
     struct hello *hello = CONTAINER_OF(item, struct hello, item);
-    if (hello->fd >= 0 && !handshake_is_queued(&hello->ticket)) {
+    if (hello->fd >= 0 && !is_waiting(hello)) {
         hello_read(hello);
     }
     if (hello->fd < 0 || (events & (IO_PEER_CLOSED | IO_HANGUP | IO_ERROR)) == 0) {
         return;
     }
-    if (!handshake_is_queued(&hello->ticket)) {
+    if (!is_waiting(hello)) {
         hello_read(hello); /* the end behind it, which is told once */
     }
-    if (hello->fd >= 0 && handshake_is_queued(&hello->ticket)) {
+    if (hello->fd >= 0 && is_waiting(hello)) {
         static const struct hello_refusal left = {SHAKE_CLOSED, STAT_TLS_FAILED, 0,
                                                   "the client left while its handshake waited"};
         struct addr peer, local;
@@ -641,6 +691,20 @@ void hello_accept(struct worker *worker, struct acceptor *acceptor, int fd, cons
     worker_deadline(worker, &hello->timer, tls != NULL ? tls->inspect_ms : 1);
 }
 
+void hello_go_on(struct worker *worker, const struct tcp_origin *origin, const char *bytes,
+                 size_t len)
+{
+    struct tls_hello seen;
+    enum tls_hello_result result = tls_hello_read((const uint8_t *)bytes, len, &seen);
+    ASSERT(result == TLS_HELLO_OK); /* it was before it waited */
+    hello_accept(worker, unconst(origin->acceptor), origin->fd, origin->peer, origin->local);
+    struct hello *hello = worker->hellos;
+    hello->is_here = true;
+    if (!pause_for_certificate(hello, &seen, bytes, len)) {
+        hello_finish(hello, result, &seen, bytes, len);
+    }
+}
+
 /* The kernel is out of room for watching it. */
 static void hello_unwatched(struct hello *hello)
 {
@@ -657,7 +721,9 @@ void hello_read_fresh(struct worker *worker)
     struct hello *next;
     for (struct hello *hello = worker->hellos; hello != NULL && !hello->watched; hello = next) {
         next = hello->next;
-        hello_read(hello);
+        if (!is_waiting(hello)) {
+            hello_read(hello);
+        }
         if (hello->fd >= 0) {
             hello->watched = poller_add(&worker->io.poller, hello->fd, &hello->item, false);
             if (!hello->watched) {

@@ -5,6 +5,7 @@
  *   the bytes are                                what becomes of the connection
  *   a ClientHello for a passthrough host         a TCP connection to an endpoint, bytes untouched
  *   a ClientHello for a Stream host              a handshake, then a TCP connection as above
+ *   a ClientHello that may get a certificate     paused (name_certs.h), then as below
  *   a ClientHello otherwise                      a client whose socket speaks TLS
  *   a ClientHello for nobody (strict, no cert)   alert unrecognized_name
  *   a broken or oversized one                    alert, closed
@@ -27,6 +28,7 @@
 #include "node/proxy/io/sock.h"
 #include "node/proxy/io/wheel.h"
 #include "node/proxy/worker/handshake_queue.h"
+#include "node/proxy/worker/name_certs.h"
 
 struct acceptor;
 struct hello_plan;
@@ -38,6 +40,7 @@ struct hello {
     int fd; /* -1: over */
     bool watched;
     bool has_local;
+    bool is_here; /* it has been parked, and is not forwarded again */
     struct worker *worker;
     struct acceptor *acceptor;
     struct hello *prev; /* utlist: the worker's */
@@ -47,6 +50,7 @@ struct hello {
     uint64_t start_ns; /* it was accepted; uv_hrtime */
     struct chunkq in;
     struct handshake_ticket ticket; /* for worker->tls_hellos; `in` then has the whole hello */
+    struct name_pause pause;        /* the same while it waits for a certificate */
     struct wheel_entry timer;
     struct task end; /* frees it */
 };

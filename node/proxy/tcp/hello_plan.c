@@ -83,6 +83,29 @@ void hello_plan(const struct proxy_tls *defaults, const struct host *host, bool 
     ret_plan->tickets = own == NULL ? !named && !defaults->tickets_off : !own->tickets_off;
 }
 
+static bool is_valid_for(const struct tls_cert *cert, const char *name, int64_t now_s)
+{
+    return cert != NULL && tls_cert_info(cert)->not_before <= now_s &&
+           now_s < tls_cert_info(cert)->not_after && tls_cert_covers(cert, name);
+}
+
+void hello_plan_name(const struct proxy_tls *defaults, const char *name, struct tls_cert *stored,
+                     int64_t now_s, struct hello_plan *plan)
+{
+    if (stored != NULL &&
+        (is_valid_for(stored, name, now_s) || !is_valid_for(plan->cert, name, now_s))) {
+        plan->cert = stored;
+        plan->refusal = NULL;
+    }
+    plan->name = name;
+    plan->lacks_cert = !is_valid_for(plan->cert, name, now_s);
+    /* A session must not outlive the lack of a certificate. */
+    plan->tickets = !plan->lacks_cert && !plan->host->tls->tickets_off;
+    if (plan->lacks_cert && stored == NULL && defaults->strict_sni) {
+        plan->refusal = defaults->strict_sni_closes ? &unknown_name_closed : &unknown_name;
+    }
+}
+
 void hello_domain(const struct host *host, const struct tls_policy *policy,
                   uint8_t ret[TLS_DIGEST_BYTES])
 {

@@ -37,12 +37,21 @@ struct hello_plan {
     struct tls_policy *policy;
     bool tickets;
     bool acme; /* cert is that of a TLS-ALPN-01 challenge */
+    /* With tls.onDemand: */
+    const char *name; /* the server name, to which tickets are bound; otherwise NULL */
+    bool lacks_cert;  /* no valid certificate covers it, so the handshake may pause for one */
+    bool is_approved;
 };
 
 /* host: of its server name, NULL: there is none. defaults: NULL is accepted, nobody is served then.
  * All borrowed. */
 void hello_plan(const struct proxy_tls *defaults, const struct host *host, bool named,
                 struct hello_plan *ret_plan);
+
+/* Amends the plan of a host with tls.onDemand. `stored` is the certificate that the host's
+ * namespace has for the name, or NULL. */
+void hello_plan_name(const struct proxy_tls *defaults, const char *name, struct tls_cert *stored,
+                     int64_t now_s, struct hello_plan *plan);
 
 /* Whose sessions may resume each other: a host's (NULL: those without a name), by what it demands
  * of clients. */

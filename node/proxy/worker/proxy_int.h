@@ -82,6 +82,7 @@ struct proxy {
     struct wish_box *wishes;             /* with hop_keys */
     _Atomic(struct hop_clocks *) hop_clocks;
     _Atomic(struct challenges *) challenges;
+    struct name_certs *name_certs;
     _Atomic(struct ban_set *) bans; /* blocked_clients.h; NULL: there are none */
     uint64_t blocked_version;       /* see struct proxy_blocked */
     _Atomic(struct quic_tables *) quic_tables;

@@ -51,10 +51,10 @@ void wish_cancel(struct wish *wish)
     }
 }
 
-bool wish_make(struct worker *worker, struct wish *wish, const struct proxy_wish *what)
+bool wish_await(struct worker *worker, struct wish *wish, const struct proxy_wish *what,
+                uint32_t timeout_ms)
 {
-    struct wish_box *box = worker->proxy->wishes;
-    if (box == NULL || worker->wish_count >= WISHES_MAX || worker->stopping) {
+    if (worker->wish_count >= WISHES_MAX || worker->stopping) {
         return false;
     }
     struct proxy_wish key = {.port = what->port, .is_udp = what->is_udp}; /* no padding */
@@ -65,14 +65,25 @@ bool wish_make(struct worker *worker, struct wish *wish, const struct proxy_wish
         group = mem_new(sizeof(*group));
         group->what = key;
         HASH_ADD(hh, worker->wishes, what, sizeof(group->what), group);
-        wish_box_put_mt(box, &key);
     }
     wish->worker = worker;
     wish->group = group;
     wish->timer = (struct wheel_entry){.kind = WHEEL_WISH};
     DL_APPEND(group->waiting, wish);
     worker->wish_count++;
-    worker_deadline(worker, &wish->timer, WISH_MS);
+    worker_deadline(worker, &wish->timer, timeout_ms);
+    return true;
+}
+
+bool wish_make(struct worker *worker, struct wish *wish, const struct proxy_wish *what)
+{
+    struct wish_box *box = worker->proxy->wishes;
+    if (box == NULL || !wish_await(worker, wish, what, WISH_MS)) {
+        return false;
+    }
+    if (wish->group->waiting == wish) {
+        wish_box_put_mt(box, &wish->group->what);
+    }
     return true;
 }
 

@@ -42,6 +42,10 @@ struct wish {
 /* Wait for it; on_answer is set. False: too many wait, or this node has no cluster. */
 MUST_CHECK bool wish_make(struct worker *worker, struct wish *wish, const struct proxy_wish *what);
 
+/* The same for a caller that has informed the control thread itself. */
+MUST_CHECK bool wish_await(struct worker *worker, struct wish *wish, const struct proxy_wish *what,
+                           uint32_t timeout_ms);
+
 /* Idempotent. */
 void wish_cancel(struct wish *wish);
 
