@@ -99,6 +99,10 @@ static void run_order(struct acme_session *session, json_t *record)
         ASSERT(session->failure != ACME_OK);
         return;
     }
+    if (record_has_hosts_left(record)) {
+        ASSERT(session->failure == ACME_OK);
+        return;
+    }
     ASSERT(session->failure == ACME_OK && strstr(session->body.data, "PRIVATE KEY-") == NULL);
     mem_free(acme_chain_identifier(session->body.data));
 }

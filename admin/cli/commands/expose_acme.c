@@ -7,6 +7,7 @@
 #include "proto/codec/json_path.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/acme_dns.h"
+#include "proto/validate/ca_names.h"
 
 #include <fnmatch.h>
 #include <string.h>
@@ -40,6 +41,20 @@ static bool is_private_name(const char *host)
     return last == NULL && host[0] != '[';
 }
 
+static bool has_named_issuer(const json_t *acme, const char *host)
+{
+    const json_t *issuers = json_object_get(acme, "issuers");
+    bool found = false;
+    for (size_t i = 0; i < json_array_size(issuers); i++) {
+        const json_t *names = json_object_get(json_array_get(issuers, i), "names");
+        for (size_t j = 0; j < json_array_size(names); j++) {
+            char *name = unconst(text_of(json_array_get(names, j)));
+            found |= ca_names_rank(&name, 1, host) > 0;
+        }
+    }
+    return found;
+}
+
 /* Edits `acme`, which may be empty, as the options ask. */
 static int choose_ca(struct cli *cli, const char *host, json_t *acme)
 {
@@ -55,13 +70,14 @@ static int choose_ca(struct cli *cli, const char *host, json_t *acme)
                         "--acme-ca: expected the https:// URL of an ACME directory, or one of %s",
                         ACME_CA_NAMES);
     }
-    if (ca != NULL && is_private_address(host)) {
+    bool is_public = ca != NULL && !has_named_issuer(acme, host);
+    if (is_public && is_private_address(host)) {
         return cli_fail(
             cli, CLI_USAGE,
             "%s cannot validate %s, which is not an IP address of the internet; use --cluster-ca",
             ca->name, host);
     }
-    if (ca != NULL && is_private_name(host)) {
+    if (is_public && is_private_name(host)) {
         return cli_fail(cli, CLI_REFUSED,
                         "%s cannot validate %s, which is not a name in the public DNS; use --tls, "
                         "or name your own CA with --acme-ca",

@@ -36,17 +36,15 @@ function expiry({ status: { notAfter, expired, expiring } = {} }) {
   return [expired ? mark("bad", "expired") : expiring ? mark("warn", left) : left, h("small", { class: "detail" }, time(notAfter))];
 }
 
-export const isFromAcme = ({ metadata }) => Boolean(metadata.annotations?.["skein/acme-directory"]);
-
-// The status.acme of a route.
+// The status.acme of a route or a Certificate.
 export const acmeState = ({ state, nextAttempt, issuer }) => [
   mark({ Issued: "good", Pending: "warn" }[state] ?? "bad", `${issuer === "cluster-ca" ? "Cluster CA" : "ACME"}: ${state.toLowerCase()}`),
   nextAttempt ? h("small", { class: "detail" }, state === "Issued" ? "renews " : "next attempt ", time(nextAttempt)) : null,
 ];
 
-function renewal(certificate) {
-  if (!isFromAcme(certificate)) return "manual";
-  return certificate.status?.acme ? acmeState(certificate.status.acme) : "ACME";
+function renewal({ metadata, status }) {
+  if (status?.acme) return acmeState(status.acme);
+  return metadata.annotations?.["skein/acme-directory"] ? "ACME" : "manual";
 }
 
 function targets({ metadata, spec }) {

@@ -46,8 +46,7 @@ function column(title, now) {
   return { title, order: ascending ? "ascending" : "descending", href: link({ ...now, after: "", sort: ascending ? `-${key}` : key }) };
 }
 
-/** @param {(item: any) => Promise<void>} [complete] */
-async function objectList(complete) {
+async function objectList() {
   /** @type {any} */
   const now = place();
   const { kind, search = "", troubled, backend, after, sort = "name" } = now;
@@ -60,7 +59,6 @@ async function objectList(complete) {
   if (!page.total && !backend && meaning.backends.length) page = await load({ backend: meaning.backends.join(",") });
   /** @type {{items: any[], offset: number, total: number}} */
   const { items, offset = 0, total = items.length } = page;
-  if (complete) await Promise.all(items.map(complete));
   const what = inSentence(title);
   const cells = { ...columns, Modified: (/** @type {any} */ item) => time(item.metadata.modified) };
   const rows = items.map((item) => [
@@ -78,15 +76,12 @@ async function objectList(complete) {
   ];
 }
 
-/**
- * Shows the list that the URL describes.
- * @param {(item: any) => Promise<void>} [complete] Adds what the columns need to an object of the list.
- */
-export function fillList(complete) {
+/** Shows the list that the URL describes. */
+export function fillList() {
   const { search = "", troubled } = place();
   if (document.activeElement !== form.search) form.search.value = search;
   form.troubled.checked = Boolean(troubled);
-  return fill("objects", () => objectList(complete));
+  return fill("objects", objectList);
 }
 
 let typing = 0;

@@ -1,42 +1,13 @@
 // The page of the certificates: their list with the state of each renewal, and the ACME orders that have problems.
-import { call, find, objectPath, query } from "./api.js";
+import { call, query } from "./api.js";
 import { h, table } from "./dom.js";
 import { count, note } from "./figures.js";
-import { acmeState, idOf, isFromAcme, objectLink } from "./kinds.js";
+import { acmeState, idOf, objectLink } from "./kinds.js";
 import { fillList, listLink } from "./objects.js";
 import { fill } from "./sections.js";
 
 const ROUTES_READ = 200;
 const ORDERS_SHOWN = 25;
-const RENEWAL_KEPT_MS = 60000;
-
-/** @type {Map<string, {time: number, state: Promise<any>}>} By the version of the Certificate. */
-const renewals = new Map();
-
-/**
- * The state of an order is in the status of the routes that request it. `expose` names a route after its host.
- * @param {any} certificate
- */
-async function findRenewal({ metadata: { namespace, name }, status: { names: [host = ""] = [] } }) {
-  const requests = (/** @type {any} */ route) => route && route.status.acme && route.status.acme.certificate === name;
-  const named = /^\w[^/]*$/.test(host) && await find(objectPath("routes", `${namespace}/${host}`));
-  const route = requests(named) ? named
-    : (await call("GET", query("v1/routes", { namespace, search: host, sort: "host", limit: 100 }))).items.find(requests);
-  return route && route.status.acme;
-}
-
-/**
- * Adds status.acme to a Certificate that ACME has issued. Each search scans the routes, so its result is kept for a while.
- * @param {any} certificate
- */
-async function addRenewal(certificate) {
-  if (!isFromAcme(certificate)) return;
-  for (const [key, { time }] of renewals) if (Date.now() - time > RENEWAL_KEPT_MS) renewals.delete(key);
-  const key = certificate.metadata.resourceVersion;
-  const renewal = renewals.get(key) || { time: Date.now(), state: findRenewal(certificate).catch(() => null) };
-  renewals.set(key, renewal);
-  Object.assign(certificate.status, { acme: await renewal.state });
-}
 
 /** @param {string} namespace */
 async function troubledOrders(namespace) {
@@ -55,5 +26,5 @@ async function troubledOrders(namespace) {
 
 /** @type {import("./page_nodes.js").Page} */
 export const certificatesPage = ({ namespace }) => ({
-  scans: Promise.all([fillList(addRenewal), fill("orders", () => troubledOrders(namespace))]),
+  scans: Promise.all([fillList(), fill("orders", () => troubledOrders(namespace))]),
 });

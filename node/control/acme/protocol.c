@@ -284,7 +284,7 @@ static const char *authorized_host(const struct acme_session *session,
     for (size_t i = 0; i < leaf->host_count && found == NULL; i++) {
         json_t *identifier = identifier_of(leaf->hosts[i]);
         const char *ordered = text_at(identifier, "value");
-        if ((!is_wildcard || ordered[0] == '*') &&
+        if ((!is_wildcard || strncmp(ordered, "*.", 2) == 0) &&
             strcasecmp(is_wildcard ? ordered + 2 : ordered, value) == 0) {
             found = leaf->hosts[i];
         }

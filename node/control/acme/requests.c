@@ -8,6 +8,7 @@
 #include "node/control/acme/schedule.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/host_policy.h"
+#include "node/control/ondemand/on_demand.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_shards.h"
 
@@ -67,6 +68,7 @@ void acme_issued_changed(struct acme *acme, const char *record_id)
                                          .key = text_at(record, "key")};
     char *id = mem_printf("%.*s/%s", (int)(slash - key), key, slash + 2);
     certs_set_issued(acme->control->routing, id, record != NULL ? &pair : NULL);
+    on_demand_certificate_changed(acme->control, id);
     mem_free(id);
 }
 
@@ -100,13 +102,14 @@ json_t *acme_request_leaf(const Skein__CertificateRequest *request)
 struct tls_leaf_spec record_leaf_spec(const json_t *record, const char *hosts[REQUEST_HOSTS_MAX])
 {
     const json_t *leaf = json_object_get(record, "leaf");
-    if (leaf == NULL) {
+    if (json_object_size(json_object_get(leaf, "hosts")) == 0) {
         hosts[0] = text_at(record, "host");
         return (struct tls_leaf_spec){.hosts = hosts, .host_count = 1, .curve = "P-256"};
     }
     struct tls_leaf_spec spec = {.hosts = hosts,
                                  .curve = text_at_or(leaf, "curve", NULL),
                                  .rsa_bits = field_number(leaf, "rsaBits")};
+    spec.rsa_bits = MIN(spec.rsa_bits, (size_t)4096);
     const char *host = NULL;
     json_t *value = NULL;
     json_object_foreach(json_object_get(leaf, "hosts"), host, value)
@@ -166,6 +169,10 @@ const char *acme_request_denial(const struct acme *acme, const struct object *ob
         host_policy_denial(settings_spec_of(acme->control->routing), host);
     if (denial != NULL) {
         return denial->message;
+    }
+    const char *approver = on_demand_route_of(acme->control, host);
+    if (approver != NULL && !admission_same_namespace(approver, object->id)) {
+        return "a route of another namespace has approved this host for on-demand TLS";
     }
     char name[WIDER_HOST_SIZE];
     (void)snprintf(name, sizeof(name), "%s", host);

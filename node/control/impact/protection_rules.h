@@ -102,6 +102,7 @@ protection_rule rule_deny_all;    /* the same CIDRs, which must not cover all ad
 protection_rule rule_acme_directory;
 protection_rule rule_acme_dns_grants;
 protection_rule rule_acme_dns_renewals;
+protection_rule rule_acme_issuers;
 protection_rule rule_acme_renewal;
 protection_rule rule_allowed_domains;
 protection_rule rule_auth;
@@ -127,6 +128,8 @@ protection_rule rule_oidc_issuer;
 protection_rule rule_email_domains;
 protection_rule rule_rate_limits;
 protection_rule rule_request_edits;
+protection_rule rule_requested_hosts;
+protection_rule rule_requested_issuer;
 protection_rule rule_required_claims;
 protection_rule rule_required_hsts;
 protection_rule rule_response_edits;

@@ -25,6 +25,13 @@ void on_demand_use_scheduler(struct control *control, const struct on_demand_sch
 
 /* ---- changes ---- */
 
+void on_demand_certificate_changed(struct control *control, const char *id)
+{
+    if (control->on_demand != NULL && control->on_demand->routes != NULL) {
+        demand_set_add(control->on_demand->changed_certs, id);
+    }
+}
+
 static void route_changed(struct on_demand *self, const struct objects_change *change,
                           const char *id)
 {

@@ -18,6 +18,9 @@ struct on_demand_scheduler {
 /* Call it at the start, and with NULL at the stop. `scheduler` is borrowed. */
 void on_demand_use_scheduler(struct control *control, const struct on_demand_scheduler *scheduler);
 
+/* Call it when a Certificate has another key although its object is the same. */
+void on_demand_certificate_changed(struct control *control, const char *id);
+
 /* The id of the admitted route that gets the name's handshakes, if its namespace has an approval
  * for the name. Otherwise NULL. The result is the same on every node, and valid until the next
  * turn.

@@ -4,6 +4,7 @@ import contextlib
 import json
 import socket
 import ssl
+import threading
 
 import pytest
 import yaml
@@ -106,6 +107,34 @@ def test_one_certificate_has_several_hosts_and_serves_a_tcp_route(tier, node, ca
         until(lambda: served(node, "new.test", ca.root, **tcp).public_key().key_size == 384, "the new one", 60)
         assert reaches(node, "covered", "Issued")["certificate"] == "acme.broker.test"
     node.api.delete("tcproutes", "mqtt")
+
+
+def test_another_node_continues_between_two_hosts(tier, node, ca):
+    hosts = [f"{name}.failover.test" for name in ("a", "b", "c")]
+    leader, = until(lambda: [one for one in tier if one.api.metric("skein_acme_leader")], "a node orders", 30)
+    other, = [one for one in tier if one is not leader]
+    validate_at(ca, other)
+    ca.http.target = None  # so each host needs the type that has worked for the first
+    valid = 'skein_acme_validations_total{challenge="tls-alpn-01",result="valid"}'
+    before = leader.api.metrics()[valid]
+    interrupted = threading.Event()
+
+    def refuse_after_the_first_host(_):
+        if interrupted.is_set() or leader.api.metrics()[valid] > before:
+            interrupted.set()
+            return problem(503, "serverInternal", "wait")
+        return None
+
+    ca.intercept = refuse_after_the_first_host
+    apply(node, request("failover", *hosts))
+    until(interrupted.is_set, "the first host is valid", 60)
+    leader.kill()
+    ca.reset()
+    orders = len(ca.orders(hosts[0]))
+    await_request(other, "failover", "Issued")
+    assert len(ca.orders(hosts[0])) == orders
+    start(leader, [other.gossip_address]).wait_ready()
+    assert set(leader.api.get("certificates", "failover")["status"]["names"]) == set(hosts)
 
 
 def test_an_uploaded_pair_serves_until_the_first_order_succeeds(node, ca):
