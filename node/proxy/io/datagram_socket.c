@@ -51,9 +51,14 @@ int datagram_probe(struct addr *addr, enum io_bind where, struct err_info *err)
         return bind_failed(fd, addr, err);
     }
     /* A socket on one interface conflicts with those on all interfaces, but not with detached ones,
-     * which are on another. The probe also receives nothing that way. */
+     * which are on another. The probe also receives nothing that way. Linux binds a single IPv6
+     * address only on an interface that exists. */
+    enum { LOOPBACK_INDEX = 1 };
+    bool needs_interface =
+        addr->sa.sa_family == AF_INET6 && !IN6_IS_ADDR_UNSPECIFIED(&addr->in6.sin6_addr);
     if (addr_port(addr) != 0) {
-        (void)set_option(fd, SOL_SOCKET, SO_BINDTOIFINDEX, INHERITED_NO_INTERFACE - 1);
+        (void)set_option(fd, SOL_SOCKET, SO_BINDTOIFINDEX,
+                         needs_interface ? LOOPBACK_INDEX : INHERITED_NO_INTERFACE - 1);
     }
     struct addr bound;
     if (bind(fd, &addr->sa, addr_len(addr)) != 0 || !io_local_addr(fd, &bound)) {
