@@ -34,7 +34,7 @@ X(HandshakesRefused, HandshakesRefused, CRITICAL, PROBLEM_JOINS_STATUS,
 X(OnDemandImpaired, OnDemandImpaired, WARNING, 0,
   "A route with `tls.onDemand` approves no names: its `ask` Backend fails, or a limit is reached.",
   "Repair what the message names. Stored certificates keep serving, but are not renewed while `ask` fails.")
-X(OnDemandUnrestricted, OnDemandUnrestricted, WARNING, PROBLEM_IS_EVIDENT,
+X(OnDemandUnrestricted, OnDemandUnrestricted, WARNING, 0,
   "The `ask` Backend of a route permits a random name, so strangers can cause orders.",
   "Make it respond with 403 or 404 for unknown names, or correct `tls.onDemand.ask.path`.")
 X(CertificateInvalid, CertificateInvalid, CRITICAL, 0,

@@ -91,7 +91,7 @@ static void count_approval(struct on_demand *self, const struct approval *approv
             HASH_ADD_STR(self->counts, key, count);
         }
         count->all += step;
-        count->pending += approval->pending_ms != 0 ? step : 0;
+        count->pending += approval->pending_wall_ms != 0 ? step : 0;
         if (count->all == 0) {
             HASH_DEL(self->counts, count);
             mem_free(count);
@@ -121,8 +121,8 @@ static void read_row(struct on_demand *self, struct approval *approval,
     approval->needs_confirmation = !value->has_approved_ms;
     approval->confirmed_ms = is_recent ? time_mono_ms() : 0;
     approval->certificate = demand_certificate(self, approval->route, approval->name);
-    if (approval->certificate == 0 && approval->pending_ms == 0) {
-        approval->pending_ms = time_mono_ms();
+    if (approval->certificate == 0 && approval->pending_wall_ms == 0) {
+        approval->pending_wall_ms = wall_ms;
     }
     approval->is_wanted = false;
     approval->ask_ms = 0;
@@ -167,6 +167,9 @@ void approvals_row_changed(void *self, const struct row *row, const struct row *
 
 void approvals_free(struct on_demand *self)
 {
+    for (struct approval *at = self->approvals; at != NULL; at = at->hh.next) {
+        agenda_clear(&self->timers, &at->timer);
+    }
     agenda_deinit(&self->timers);
     HASH_FREE_ALL(self->approvals, free_approval);
     HASH_FREE_ALL(self->counts, mem_free);
@@ -294,26 +297,28 @@ static uint64_t seek_confirmation(struct on_demand *self, struct approval *appro
 
 /* ---- examinations ---- */
 
-static void note_since(uint64_t *since_ms, bool holds, uint64_t now_ms)
+static void note_since(uint64_t *since_wall_ms, bool holds)
 {
     if (!holds) {
-        *since_ms = 0;
-    } else if (*since_ms == 0) {
-        *since_ms = now_ms;
+        *since_wall_ms = 0;
+    } else if (*since_wall_ms == 0) {
+        *since_wall_ms = time_wall_ms();
     }
 }
 
 /* A later handshake can have the name approved again, so an early end loses nothing. */
-static bool has_ended(const struct on_demand *self, const struct approval *approval,
-                      uint64_t now_ms)
+static bool has_ended(const struct on_demand *self, const struct approval *approval)
 {
-    if (approval->unused_ms == 0 && approval->pending_ms == 0) {
-        return false;
+    uint64_t end_ms = UINT64_MAX;
+    if (approval->pending_wall_ms != 0) {
+        end_ms =
+            MAX(approval->pending_wall_ms + EXAMINE_MS, approval->since_wall_ms + PENDING_KEEP_MS);
     }
-    uint64_t rank_ms = member_rank_of_self(self->control->core) * EXAMINE_MS;
-    return (approval->unused_ms != 0 && now_ms >= approval->unused_ms + UNUSED_KEEP_MS + rank_ms) ||
-           (approval->pending_ms != 0 && now_ms >= approval->pending_ms + EXAMINE_MS + rank_ms &&
-            time_wall_ms() >= approval->since_wall_ms + PENDING_KEEP_MS + rank_ms);
+    if (approval->unused_wall_ms != 0) {
+        end_ms = MIN(end_ms, approval->unused_wall_ms + UNUSED_KEEP_MS);
+    }
+    return time_wall_ms() >= end_ms &&
+           time_wall_ms() >= end_ms + member_rank_of_self(self->control->core) * EXAMINE_MS;
 }
 
 static void report(struct on_demand *self, const char *name)
@@ -329,17 +334,21 @@ static void examine(struct on_demand *self, struct approval *approval, uint64_t 
     if (approval_for(self, route, approval->name) == NULL) {
         route = NULL;
     }
-    note_since(&approval->unused_ms, route == NULL, now_ms);
-    bool is_pending = demand_certificate(self, approval->route, approval->name) == 0;
-    if (is_pending != (approval->pending_ms != 0)) {
+    note_since(&approval->unused_wall_ms, route == NULL);
+    uint64_t certificate = demand_certificate(self, approval->route, approval->name);
+    if (certificate != approval->certificate) {
+        approval->confirmed_ms = 0;
+    }
+    bool is_pending = certificate == 0;
+    if (is_pending != (approval->pending_wall_ms != 0)) {
         count_approval(self, approval, false);
-        note_since(&approval->pending_ms, is_pending, now_ms);
+        note_since(&approval->pending_wall_ms, is_pending);
         count_approval(self, approval, true);
     }
     uint64_t due_ms = now_ms + EXAMINE_MS;
     if (!self->control->is_ready) {
         due_ms = now_ms + (approval->needs_confirmation ? RETRY_MS : EXAMINE_MS);
-    } else if (has_ended(self, approval, now_ms)) {
+    } else if (has_ended(self, approval)) {
         (void)write_row(self, approval->name, NULL);
     } else if (route != NULL) {
         uint64_t next_ms = seek_confirmation(self, approval, route, now_ms);

@@ -4,6 +4,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/compile/admission.h"
 #include "node/control/config/settings.h"
 #include "node/control/module/findings.h"
 #include "node/control/module/module.h"
@@ -132,8 +133,23 @@ static void on_demand_problems(void *self, struct findings *findings)
     }
 }
 
+/* The index counts only the routes of hosts that show a Certificate for all their names. */
+static void count_as_served(const struct on_demand *self, const struct object *certificate)
+{
+    Skein__CertificateStatus *status = (Skein__CertificateStatus *)certificate->message->status;
+    const json_t *keys = json_object_get(self->keys_of_certs, certificate->id);
+    for (size_t i = 0; status->routes == 0 && i < json_array_size(keys); i++) {
+        const char *name = strchr(json_string_value(json_array_get(keys, i)), '/') + 1;
+        const struct demand_route *route = demand_route_for(self, name);
+        status->routes = route != NULL && admission_same_namespace(route->id, certificate->id);
+    }
+}
+
 static void on_demand_status(const void *self, const struct object *object)
 {
+    if (object->kind->descriptor == &skein__certificate__descriptor) {
+        count_as_served(self, object);
+    }
     const struct demand_route *route = object->kind->descriptor == &skein__route__descriptor
                                            ? demand_route_find(self, object->id)
                                            : NULL;

@@ -55,11 +55,11 @@ struct approval {
     struct agenda_entry timer; /* of its next examination */
     char *route;
     uint64_t since_wall_ms;
-    uint64_t confirmed_ms; /* 0: not recently */
-    uint64_t certificate;  /* the tls_cert_id that the name had then, or 0 */
-    uint64_t unused_ms;    /* since when it lacks a route; 0: it has one */
-    uint64_t pending_ms;   /* since when it lacks a valid certificate; 0: it has one */
-    uint64_t ask_ms;       /* with needs_confirmation: the earliest time to ask; 0: not set yet */
+    uint64_t confirmed_ms;    /* 0: not recently */
+    uint64_t certificate;     /* the tls_cert_id that the name had then, or 0 */
+    uint64_t unused_wall_ms;  /* since when it lacks a route; 0: it has one */
+    uint64_t pending_wall_ms; /* since when it lacks a valid certificate; 0: it has one */
+    uint64_t ask_ms; /* with needs_confirmation: the earliest time to ask; 0: not set yet */
     uint32_t ask_failures;
     uint64_t reported_route; /* a hash of what the scheduler knows; 0: it must be informed */
     bool needs_confirmation; /* as the row says */

@@ -1,7 +1,6 @@
 """The choice of a certificate follows notBefore and notAfter without a delay, also when the clock jumps."""
 
 import datetime
-import glob
 import pathlib
 import signal
 import socket
@@ -17,6 +16,7 @@ from support.api import backend, documents, route
 from support.cluster import skeinctl
 from support.ports import free_port
 from support.wait import until
+from support.wall_clock import Clock
 from support.x509 import DAY, PEM, Identity, TlsSite, crl
 from support.x509 import edge as edge_route
 from support.x509 import issue, stapled
@@ -44,22 +44,6 @@ def presented(port: int) -> str:
     with socket.create_connection(("127.0.0.1", port), timeout=30) as plain:
         with context.wrap_socket(plain, server_hostname=HOST) as sock:
             return ssl.DER_cert_to_PEM_cert(sock.getpeercert(binary_form=True) or b"")
-
-
-class Clock:
-    """The wall clock of a node under libfaketime."""
-
-    def __init__(self, folder: pathlib.Path) -> None:
-        libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
-        assert libraries, "install libfaketime"
-        self.path = folder / "clock"
-        self.env = {"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": str(self.path), "FAKETIME_NO_CACHE": "1",
-                    "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-        self.move_to(time.time())
-
-    def move_to(self, moment: float) -> None:
-        self.path.with_name("next").write_text(f"{moment - time.time():+.3f}\n")
-        self.path.with_name("next").replace(self.path)
 
 
 def serve(node: Any, certificates: list[Identity], **options: Any) -> int:
