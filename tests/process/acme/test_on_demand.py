@@ -190,7 +190,7 @@ def test_the_first_handshake_may_be_quic(tier, ca, ask, address, index):
     name = ask.permit(f"quic{len(address)}-{index}.test")
     peer = h3.Peer((address, tier[index].https_port), name, timeout=30)
     assert peer.link.certificate.public_bytes(Encoding.DER) == served(tier[0], name, ca.root)
-    assert peer.ask().body == b"customers" and order_count(ca, name) == 1
+    assert peer.ask()[2] == b"customers" and order_count(ca, name) == 1
 
 
 def test_a_slow_order_continues_after_the_pause(tier, ca, ask):
@@ -249,7 +249,7 @@ def test_stored_certificates_serve_by_name_and_resume_only_for_it(tier, ask):
     assert visit("one.stored.test", session)[1] and not visit("two.stored.test", session)[1]
     assert not visit("foreign.test", visit("foreign.test")[0])[1]
     peer = h2.Peer(connect(tier[1], "two.stored.test", alpn="h2"))
-    assert {peer.ask(host=f"{label}.stored.test", scheme="https").status for label in ("two", "three")} == {200}
+    assert {peer.ask(host=f"{label}.stored.test", scheme="https")[0] for label in ("two", "three")} == {200}
     tier[0].api.delete("certificates", "stored0", "shop")
     assert served(tier[0], "one.stored.test") == wildcard
 

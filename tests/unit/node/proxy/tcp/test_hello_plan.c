@@ -143,6 +143,57 @@ static void test_domains_part(void **state)
     }
 }
 
+static struct tls_cert *cert_for(const char *name)
+{
+    struct tls_cert_source source = {0};
+    char *chain = NULL, *key = NULL;
+    struct tls_cert *cert = NULL;
+    struct err_info err = {0};
+    assert_int_equal(tls_cert_generate(&name, 1, &chain, &key, &err), RC_OK);
+    source.chain = chain;
+    source.key = key;
+    assert_int_equal(tls_cert_load(&source, 1, &cert, &err), RC_OK);
+    mem_free(chain);
+    mem_free(key);
+    return cert;
+}
+
+static void test_a_name_on_demand_lacks_a_certificate_unless_a_valid_one_covers_it(void **state)
+{
+    (void)state;
+    struct tls_cert *stored = cert_for("a.test"), *wildcard = cert_for("*.own.test");
+    int64_t end_s = tls_cert_info(stored)->not_after;
+    const struct {
+        const char *name;
+        struct tls_cert *own, *stored;
+        int64_t now_s;
+        bool is_strict;
+        struct tls_cert *served; /* NULL: it is refused */
+        bool lacks_cert;
+    } cases[] = {
+        {"a.test", NULL, stored, end_s - 1, true, stored, false},
+        {"a.test", wildcard, stored, end_s, true, stored, true},
+        {"a.own.test", wildcard, NULL, end_s - 1, true, wildcard, false},
+        {"b.test", wildcard, NULL, end_s - 1, false, wildcard, true},
+        {"b.test", wildcard, NULL, end_s - 1, true, NULL, true},
+        {"b.test", NULL, NULL, end_s - 1, false, NULL, true},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const struct proxy_tls defaults = {.policy = policy, .strict_sni = cases[i].is_strict};
+        struct host_tls tls = {.cert = cases[i].own};
+        struct host *host = host_of("", true, &tls);
+        struct hello_plan plan;
+        hello_plan(&defaults, host, true, &plan);
+        hello_plan_name(&defaults, cases[i].name, cases[i].stored, cases[i].now_s, &plan);
+        assert_ptr_equal(plan.refusal == NULL ? plan.cert : NULL, cases[i].served);
+        assert_int_equal(plan.lacks_cert, cases[i].lacks_cert);
+        assert_int_equal(plan.tickets, !cases[i].lacks_cert);
+        mem_free(host);
+    }
+    tls_cert_unref(stored);
+    tls_cert_unref(wildcard);
+}
+
 static void test_only_other_protocols_are_foreign(void **state)
 {
     (void)state;
@@ -155,8 +206,11 @@ static void test_only_other_protocols_are_foreign(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_who_is_served), cmocka_unit_test(test_who_is_not),
-        cmocka_unit_test(test_what_is_no_hello), cmocka_unit_test(test_domains_part),
+        cmocka_unit_test(test_who_is_served),
+        cmocka_unit_test(test_who_is_not),
+        cmocka_unit_test(test_what_is_no_hello),
+        cmocka_unit_test(test_domains_part),
+        cmocka_unit_test(test_a_name_on_demand_lacks_a_certificate_unless_a_valid_one_covers_it),
         cmocka_unit_test(test_only_other_protocols_are_foreign)};
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }
