@@ -264,6 +264,7 @@ static void hop_make(struct proxy *proxy, const struct proxy_hop *config)
     proxy->hop_addr = config->advertise;
     proxy->wishes = mem_new(sizeof(*proxy->wishes));
     wish_box_init(proxy->wishes, config->wished, config->ctx);
+    proxy->name_certs = name_certs_new();
 }
 
 static void hop_drop(struct proxy *proxy)
@@ -390,7 +391,6 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
     proxy->capacity = (struct proxy_capacity){files / 2, cpu_count()};
     range_budget_init(&proxy->ranges, files);
     proxy->connections.equal_share = (proxy->connections.max + workers - 1) / workers;
-    proxy->name_certs = name_certs_new();
     catalog_init(&proxy->catalog, workers);
     proxy->catalog.filters = filter_table;
     proxy->catalog.on_gone = on_endpoint_gone;

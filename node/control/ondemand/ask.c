@@ -11,15 +11,14 @@
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
 #include "node/health/look.h"
-#include "proto/validate/route_on_demand.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 enum {
-    RUNNING_PER_ROUTE = 32,
-    RUNNING_MAX = 256, /* beyond that, a route may have only one */
+    RUNNING_PER_ROUTE = 128, /* more than a few clients can occupy with slow names */
+    RUNNING_MAX = 256,       /* beyond that, a route may have only one */
     ATTEMPTS_MAX = 3,
     ATTEMPT_MS = 2500, /* unless it is the last attempt */
     ASK_MS = 8000,     /* in all, with the time in the queue */
@@ -183,7 +182,7 @@ static struct check_spec *make_request(const struct route *entry, const char *na
 {
     const struct pool *pool = pool_of(entry);
     const Skein__BackendSpec *backend = pool_spec(pool);
-    const Skein__OnDemandAsk *to = route_ask(route_spec(route_object(entry)));
+    const Skein__OnDemandAsk *to = route_spec(route_object(entry))->tls->on_demand->ask;
     const char *path = to->path != NULL ? to->path : "/";
     char *target = mem_printf("%s%cdomain=%s", path, strchr(path, '?') != NULL ? '&' : '?', name);
     const struct check_config config = {

@@ -19,7 +19,7 @@ enum {
     KEY_SIZE = 2 * (PROXY_HOST_MAX + 1),
     CLIENT_SLOTS = 1024,
     UNDECIDED_MAX = 1024, /* names */
-    UNDECIDED_PER_CLIENT = 64,
+    UNDECIDED_PER_CLIENT = 32,
     HANDSHAKE_SHARE = 4, /* each budget of pauses is this part of the node's handshakes */
     CLIENT_SHARE = 4,    /* and a client may use this part of it */
     REFUSAL_SLOTS = 16384,
@@ -324,7 +324,7 @@ bool name_pause_begin(struct worker *worker, struct name_pause *pause, const cha
                       bool is_approved, const struct addr *client)
 {
     const struct wish_box *box = worker->proxy->wishes;
-    if (box == NULL || !on_demand_name_is_valid(name)) {
+    if (!on_demand_name_is_valid(name)) {
         return false;
     }
     /* Paused handshakes hold descriptors, which other clients need too. */

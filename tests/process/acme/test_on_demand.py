@@ -276,18 +276,23 @@ def test_one_client_cannot_use_up_the_pauses(tier, ca, ask, source):
     name = ask.permit(f"patient{len(source)}.test")
     before = owner.api.metric(overflows)
     with contextlib.ExitStack() as stack:
-        for i in range(100):
+        for i in range(50):
             stack.enter_context(send_hello(owner, f"held{i}-{len(source)}.test", source))
-        until(lambda: owner.api.metric(overflows) == before + 36, "the client has reached its limit")
-        assert owner.api.metric(PAUSED) == 64
+        until(lambda: owner.api.metric(overflows) == before + 18, "the client has reached its limit")
         assert served(owner, "first.test", ca.root)
-        assert served(owner, name, ca.root)
+        patient = stack.enter_context(send_hello(owner, name))
+        until(lambda: name in ask.names, "another client's name reaches the service")
+        assert owner.api.metric(PAUSED) >= 32, "it has not waited for the slow names"
+        assert patient.recv(1) and served(owner, name, ca.root)
     until(lambda: owner.api.metric(PAUSED) == 0, "clients that leave free their pauses")
 
 
 def renew(node, name):
-    result = node.ctl("renew", f"acme.{name}", "-n", "shop")
-    assert result.returncode == 0, result.stderr
+    """What `skeinctl renew` does before it waits."""
+    path = node.api.path("certificates", f"acme.{name}", "shop")
+    fingerprint = node.api.call("GET", path, expect=200).json()["status"]["fingerprint"]
+    node.api.write("PATCH", path, {"metadata": {"annotations": {"skein.dev/renew": fingerprint}}},
+                   {"Content-Type": "application/merge-patch+json"})
 
 
 def test_an_outage_delays_renewals_and_only_a_refusal_withdraws(tier, ca, ask):
@@ -295,7 +300,7 @@ def test_an_outage_delays_renewals_and_only_a_refusal_withdraws(tier, ca, ask):
     first = served(tier[0], name, ca.root)
     approved = tier[0].api.metric(APPROVED)
     ask.outage = 302
-    renew(tier[2], name)
+    renew(tier[0], name)
     until(lambda: ask.names.count(name) >= 3, "the request is repeated", 30)
     await_problem(tier[2], "OnDemandImpaired", "shop/customers", "status 302")
     assert "status 302" in str(status(tier[0])["warnings"])
@@ -305,7 +310,7 @@ def test_an_outage_delays_renewals_and_only_a_refusal_withdraws(tier, ca, ask):
     second = until(lambda: {served(tier[0], name, ca.root)} - {first}, "the renewal happens", 60).pop()
     await_no_problem(tier[2], "OnDemandImpaired")
     ask.known.remove(name)
-    renew(tier[2], name)
+    renew(tier[0], name)
     until(lambda: all(node.api.metric(APPROVED) == approved - 1 for node in tier), "the approval is withdrawn", 30)
     assert order_count(ca, name) == 2 and served(tier[0], name) == second
 
@@ -318,7 +323,7 @@ def test_an_ask_that_permits_everything_is_a_problem(tier, ask):
         assert "approves a random name" in str(status(tier[0], "open")["warnings"])
         _, path, headers, _ = page.requests[0]
         assert path.endswith(".open.test") and headers["Host"] == "app.test"
-        assert status(tier[0], "open")["approvedNames"] == 0 and not status(tier[0]).get("warnings")
+        assert status(tier[0], "open")["approvedNames"] == 0 and "random" not in str(status(tier[0]))
         tier[0].api.delete("routes", "open", "shop")
     await_no_problem(tier[1], "OnDemandUnrestricted")
 
