@@ -39,6 +39,9 @@ X(CertificateExpiring, CertificateInvalid, WARNING, 0,
 X(TlsMaterialOutdated, TlsMaterialOutdated, WARNING, PROBLEM_IS_EVIDENT,
   "An intermediate, CA, CRL or OCSP response has expired or expires soon.",
   "Replace what the message names.")
+X(CrlFetchFailing, CrlFetchFailing, WARNING, 0,
+  "The cluster cannot fetch a CRL, and has none or one that is getting old.",
+  "Repair the server or `clientAuth.crlUrls`. Clients are refused once the list has expired.")
 X(ProblemsOmitted, ProblemsOmitted, WARNING, 0,
   "A node has found more problems than it can list.",
   "Repair those that are listed. `skeinctl get --troubled` has no such limit.")

@@ -19,13 +19,20 @@ Skein__Metadata__WrittenBy provenance_of(const struct who *who)
                                      : SKEIN__METADATA__WRITTEN_BY__Editor;
 }
 
+static bool fetches_crls(const Skein__RouteTls *tls)
+{
+    return tls != NULL && tls->client_auth != NULL && tls->client_auth->n_crl_urls != 0;
+}
+
 static bool chooses_addresses(const struct object_message *message)
 {
-    if (route_fields_of(message) != NULL) {
-        return route_oidc(route_fields_of(message)) != NULL;
+    const Skein__RouteSpec *route = route_fields_of(message);
+    if (route != NULL) {
+        return route_oidc(route) != NULL || fetches_crls(route->tls);
     }
     return message_is_port_route(message) && message->spec != NULL &&
-           PORT_SPEC(message->spec)->n_addresses != 0;
+           (PORT_SPEC(message->spec)->n_addresses != 0 ||
+            fetches_crls(PORT_SPEC(message->spec)->tls));
 }
 
 /* A Route for an IP address is marked for admins too, because only a mark tells it from one that a

@@ -12,6 +12,7 @@
 #include "node/base/timesrc.h"
 #include "node/tls/crypto.h"
 #include "proto/codec/export_header.h"
+#include "proto/codec/json_path.h"
 #include "proto/codec/manifest.h"
 #include "proto/codec/scalar.h"
 #include "proto/validate/validate.h"
@@ -262,6 +263,37 @@ static json_t *endpoint_counts(const struct plan_result *result)
     return counts;
 }
 
+/* A Policy repeats the warnings of its Routes, which the same response may already have. */
+static void drop_repeated_warnings(json_t *items)
+{
+    json_t *repeats = json_object();
+    size_t i, j;
+    json_t *item, *line;
+    json_array_foreach(items, i, item)
+    {
+        json_t *lines =
+            text_at_is(item, "kind", "Route") ? json_object_get(item, "warnings") : NULL;
+        json_array_foreach(lines, j, line)
+        {
+            char *text = mem_printf("Route %s/%s: %s", text_at(item, "namespace"),
+                                    text_at(item, "name"), text_of(line));
+            (void)json_object_set_new_nocheck(repeats, text, json_true());
+            mem_free(text);
+        }
+    }
+    json_array_foreach(items, i, item)
+    {
+        json_t *lines =
+            text_at_is(item, "kind", "Policy") ? json_object_get(item, "warnings") : NULL;
+        for (j = json_array_size(lines); j-- > 0;) {
+            if (json_object_get(repeats, text_of(json_array_get(lines, j))) != NULL) {
+                (void)json_array_remove(lines, j);
+            }
+        }
+    }
+    json_decref(repeats);
+}
+
 /* What was written but does not serve: a mistyped backend, a host that another route has. And what
  * was deleted but is still named. */
 static void put_warnings(const struct write *write, const struct plan_result *result, json_t *item)
@@ -462,6 +494,7 @@ static void put_items(void *arg)
             return;
         }
     }
+    drop_repeated_warnings(write->items);
     run_aside(write, make_text, on_text);
 }
 

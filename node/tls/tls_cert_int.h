@@ -54,6 +54,15 @@ MUST_CHECK int tls_look(struct tls_pair *pair, bool first, struct tls_cert_info 
 /* Does each certificate name the next one as its issuer, and nothing stand behind the end? */
 bool tls_look_links(const struct tls_pair *pair);
 
+/* What the names in the chains of a certificate and of its successor show. */
+enum tls_chain_change {
+    TLS_CHAIN_KEEPS_ANCHOR, /* nothing suggests that it lacks an intermediate */
+    TLS_CHAIN_LOSES_ISSUER, /* it lacks an intermediate, unless its issuer is a trusted root */
+    TLS_CHAIN_OTHER_ANCHOR, /* it may lack one, or belong to another private root */
+};
+enum tls_chain_change tls_look_chain_change(const struct tls_pair *old,
+                                            const struct tls_pair *next);
+
 /* Takes the text. */
 void tls_info_warn(struct tls_cert_info *info, char *text);
 

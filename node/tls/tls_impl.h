@@ -84,7 +84,9 @@ struct tls_policy {
     enum tls_client_auth client_auth;
     char *client_ca;
     char *client_crl;
-    int verify_depth; /* -1: no limit */
+    struct tls_crl_set *crls; /* NULL, or the lists that replace client_crl */
+    struct tls_policy *base;  /* with crls: the policy that owns the texts */
+    int verify_depth;         /* -1: no limit */
     uint8_t digest[TLS_DIGEST_BYTES];
 };
 
@@ -105,6 +107,7 @@ struct tls_target {
 /* One chain and its key as DER, in one block of the certificate's. */
 struct tls_pair {
     enum tls_key_type type;
+    unsigned flaws;     /* bits of enum tls_flaw */
     size_t chain_count; /* 1..TLS_CERT_CHAIN_MAX, leaf first */
     uint8_t *chain[TLS_CERT_CHAIN_MAX];
     size_t chain_len[TLS_CERT_CHAIN_MAX];

@@ -13,6 +13,7 @@
 #include "node/tls/crypto.h"
 #include "node/tls/tls_cert_int.h"
 #include "node/tls/tls_err.h"
+#include "node/tls/tls_trust.h"
 
 #include <openssl/objects.h>
 #include <openssl/x509v3.h>
@@ -270,11 +271,11 @@ static bool add_addresses(struct tls_cert_info *info, const GENERAL_NAMES *names
     return any;
 }
 
-/* The octets of the extension with subject alternative names; len 0: there is none. */
-static struct der find_alternatives(struct der extensions)
+/* The octets of an extension; len 0: there is none. */
+static struct der find_extension(struct der extensions, int nid)
 {
-    static const unsigned char oid[] = {0x55, 0x1d, 0x11}; /* 2.5.29.17 */
-    const struct der wanted = {oid, sizeof(oid)};
+    const ASN1_OBJECT *object = OBJ_nid2obj(nid);
+    const struct der wanted = {OBJ_get0_data(object), OBJ_length(object)};
     struct der extension, id, octets, before;
     while (expect(&extensions, V_ASN1_SEQUENCE, NULL, &extension)) {
         if (!expect(&extension, V_ASN1_OBJECT, NULL, &id) || !same(id, wanted)) {
@@ -293,7 +294,7 @@ static struct der find_alternatives(struct der extensions)
 
 static void read_names(struct tls_cert_info *info, const struct leaf *leaf)
 {
-    struct der der = find_alternatives(leaf->extensions);
+    struct der der = find_extension(leaf->extensions, NID_subject_alt_name);
     GENERAL_NAMES *names = der.len > 0 ? d2i_GENERAL_NAMES(NULL, &der.at, (long)der.len) : NULL;
     bool any = false;
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
@@ -401,6 +402,66 @@ static int look_at_key(const struct leaf *leaf, enum tls_key_type *ret_type, cha
     }
 }
 
+/* ---- uses and chains ---- */
+
+static unsigned find_flaws(const struct leaf *leaf, size_t chain_count)
+{
+    unsigned flaws = 0;
+    struct der der = find_extension(leaf->extensions, NID_ext_key_usage), content, id;
+    if (expect(&der, V_ASN1_SEQUENCE, NULL, &content)) {
+        flaws = TLS_FLAW_NOT_FOR_SERVERS | TLS_FLAW_NOT_FOR_CLIENTS;
+        while (expect(&content, V_ASN1_OBJECT, &id, NULL)) {
+            int nid = object_nid(id);
+            flaws &= nid == NID_server_auth ? ~(unsigned)TLS_FLAW_NOT_FOR_SERVERS : ~0U;
+            flaws &= nid == NID_client_auth ? ~(unsigned)TLS_FLAW_NOT_FOR_CLIENTS : ~0U;
+        }
+    }
+    der = find_extension(leaf->extensions, NID_key_usage);
+    if (expect(&der, V_ASN1_BIT_STRING, NULL, &content) &&
+        (content.len < 2 || (content.at[1] & KU_DIGITAL_SIGNATURE) == 0)) {
+        flaws |= TLS_FLAW_CANNOT_SIGN;
+    }
+    /* Only public CAs log their certificates, and their roots sign no leaves. */
+    if (chain_count == 1 && !same(leaf->subject, leaf->issuer) &&
+        find_extension(leaf->extensions, NID_ct_precert_scts).len > 0) {
+        flaws |= TLS_FLAW_NO_INTERMEDIATE;
+    }
+    return flaws;
+}
+
+/* Follows the names from the leaf upward, whatever the order of the text. Returns the length. */
+static size_t follow_chain(const struct tls_pair *pair, struct leaf path[TLS_CERT_CHAIN_MAX])
+{
+    size_t count = walk(pair->chain[0], pair->chain_len[0], &path[0]) ? 1 : 0;
+    size_t at = 1;
+    while (count > 0 && count < pair->chain_count && at < pair->chain_count &&
+           !same(path[count - 1].subject, path[count - 1].issuer)) {
+        bool is_next = walk(pair->chain[at], pair->chain_len[at], &path[count]) &&
+                       same(path[count].subject, path[count - 1].issuer);
+        count += is_next;
+        at = is_next ? 1 : at + 1;
+    }
+    return count;
+}
+
+enum tls_chain_change tls_look_chain_change(const struct tls_pair *old, const struct tls_pair *next)
+{
+    struct leaf before[TLS_CERT_CHAIN_MAX], after[TLS_CERT_CHAIN_MAX];
+    size_t old_count = follow_chain(old, before), count = follow_chain(next, after);
+    if (old_count == 0 || count == 0 || same(after[count - 1].subject, after[count - 1].issuer) ||
+        same(after[count - 1].issuer, before[old_count - 1].issuer)) {
+        return TLS_CHAIN_KEEPS_ANCHOR;
+    }
+    for (size_t i = 1; i < old_count; i++) {
+        bool is_intermediate = !same(before[i].subject, before[i].issuer);
+        if (is_intermediate && (count == 1 || same(before[i].subject, after[count - 1].issuer))) {
+            return TLS_CHAIN_LOSES_ISSUER;
+        }
+    }
+    bool is_public = find_extension(after[0].extensions, NID_ct_precert_scts).len > 0;
+    return count == 1 || is_public ? TLS_CHAIN_OTHER_ANCHOR : TLS_CHAIN_KEEPS_ANCHOR;
+}
+
 /* ---- all of it ---- */
 
 /* Returns the name of the digest of a signature algorithm if it is broken, else NULL. */
@@ -456,6 +517,11 @@ int tls_look(struct tls_pair *pair, bool first, struct tls_cert_info *info, stru
     info->not_after = first ? to : MIN(info->not_after, to);
     buf_printf(key_types, "%s%s", first ? "" : ", ", text);
     read_names(info, &leaf);
+    pair->flaws = find_flaws(&leaf, pair->chain_count);
+    if ((pair->flaws & TLS_FLAW_NO_INTERMEDIATE) != 0) {
+        tls_info_warn(info, mem_strdup("it is from a public CA, but the chain has no intermediate: "
+                                       "many clients refuse it; use the CA's full chain"));
+    }
     const char *digest = weak_digest(leaf.algorithm);
     if (digest != NULL) {
         tls_info_warn(info, mem_printf("it is signed with %s, which clients refuse", digest));

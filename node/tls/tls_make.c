@@ -5,6 +5,7 @@
  */
 #include "node/base/check.h"
 #include "node/base/timesrc.h"
+#include "node/tls/tls_crl.h"
 #include "node/tls/tls_err.h"
 #include "node/tls/tls_lib_int.h"
 
@@ -271,13 +272,23 @@ static int on_status(SSL *ssl, void *arg)
     return SSL_TLSEXT_ERR_NOACK;
 }
 
+static bool add_parsed_crls(X509_STORE *store, const struct tls_crl_set *crls)
+{
+    bool good = X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK | X509_V_FLAG_CRL_CHECK_ALL) == 1;
+    for (size_t i = 0; good && i < crls->count; i++) {
+        good = X509_STORE_add_crl(store, crls->lists[i]->parsed) == 1;
+    }
+    return good;
+}
+
 static bool ask_client(struct tls_lib *lib, SSL_CTX *ctx, const struct tls_policy *policy)
 {
     if (policy->client_auth == TLS_CLIENT_AUTH_OFF) {
         return true;
     }
     X509_STORE *store = make_store(lib, policy->client_ca, policy->client_crl);
-    if (store == NULL) {
+    if (store == NULL || (policy->crls != NULL && !add_parsed_crls(store, policy->crls))) {
+        X509_STORE_free(store);
         return false;
     }
     STACK_OF(X509_NAME) *names = sk_X509_NAME_new_null();

@@ -3,17 +3,19 @@
  */
 #include "node/tls/tls_notice.h"
 
-#include "node/base/check.h"
 #include "node/base/mem.h"
+#include "node/base/shared_value.h"
 #include "node/base/timesrc.h"
 #include "node/tls/tls_cert_int.h"
+#include "node/tls/tls_crl.h"
 #include "node/tls/tls_err.h"
 
-#include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <time.h>
 
 enum { LEAD_MAX_S = 30 * 86400, SECURITY_BITS_MIN = 112 };
+/* Many CAs publish a list only when a tenth of the previous one's period is left. */
+enum { LEAD_PARTS = 5, FETCHED_LEAD_PARTS = 20 };
 
 static void add(struct tls_notices *notices, struct tls_period period, char *text)
 {
@@ -27,8 +29,9 @@ void tls_notices_add(struct tls_notices *notices, char *text)
     add(notices, (struct tls_period){INT64_MIN, INT64_MAX}, text);
 }
 
-void tls_notices_add_validity(struct tls_notices *notices, char *subject, struct tls_period valid,
-                              const char *effect)
+/* The notice of the coming end applies in the last of `parts` equal parts of the period. */
+static void add_validity(struct tls_notices *notices, char *subject, struct tls_period valid,
+                         const char *effect, int64_t parts)
 {
     char when[TIME_TEXT_MAX];
     if (valid.from_s > (int64_t)(time_wall_ms() / 1000)) {
@@ -37,7 +40,7 @@ void tls_notices_add_validity(struct tls_notices *notices, char *subject, struct
             mem_printf("%s is not valid before %s: %s", subject, when, effect));
     }
     if (valid.until_s != INT64_MAX) {
-        int64_t lead_s = MIN((valid.until_s - valid.from_s) / 5, (int64_t)LEAD_MAX_S);
+        int64_t lead_s = MIN((valid.until_s - valid.from_s) / parts, (int64_t)LEAD_MAX_S);
         (void)time_format_wall((uint64_t)MAX(valid.until_s, (int64_t)0) * 1000, when);
         add(notices, (struct tls_period){valid.until_s - lead_s, valid.until_s},
             mem_printf("%s expires at %s", subject, when));
@@ -45,6 +48,12 @@ void tls_notices_add_validity(struct tls_notices *notices, char *subject, struct
             mem_printf("%s expired at %s: %s", subject, when, effect));
     }
     mem_free(subject);
+}
+
+void tls_notices_add_validity(struct tls_notices *notices, char *subject, struct tls_period valid,
+                              const char *effect)
+{
+    add_validity(notices, subject, valid, effect, LEAD_PARTS);
 }
 
 void tls_notices_clear(struct tls_notices *notices)
@@ -85,47 +94,28 @@ static void add_ca(struct tls_notices *notices, X509 *ca, const char *name)
     }
 }
 
-static bool has_crl(X509 *ca, STACK_OF(X509_CRL) * crls)
+static void add_crl(struct tls_notices *notices, const struct tls_crl *crl, int64_t parts)
 {
-    for (int i = 0; i < sk_X509_CRL_num(crls); i++) {
-        X509_CRL *crl = sk_X509_CRL_value(crls, i);
-        if (X509_NAME_cmp(X509_CRL_get_issuer(crl), X509_get_subject_name(ca)) == 0 &&
-            X509_CRL_verify(crl, X509_get0_pubkey(ca)) == 1) {
-            return true;
+    add_validity(notices, mem_printf("the CRL of %s", crl->issuer), crl->period,
+                 "client certificates from this issuer are refused", parts);
+    if (crl->defect != NULL) {
+        tls_notices_add(notices, mem_printf("the CRL of %s %s", crl->issuer, crl->defect));
+    }
+}
+
+/* With `needs_lists`, each CA must have signed one of the lists. */
+static void add_cas(struct tls_notices *notices, const struct tls_client_trust *trust,
+                    bool needs_lists, struct tls_crl *const *lists, size_t count)
+{
+    for (size_t i = 0; i < trust->ca_count; i++) {
+        const struct tls_client_ca *ca = &trust->cas[i];
+        char *name = tls_name_text(X509_get_subject_name(ca->cert));
+        add_ca(notices, ca->cert, name);
+        bool has_list = false;
+        for (size_t j = 0; j < count; j++) {
+            has_list |= tls_crl_is_signed_by(lists[j], &ca->id);
         }
-    }
-    return false;
-}
-
-static void add_crls(struct tls_notices *notices, const char *pem, STACK_OF(X509_CRL) * crls)
-{
-    BIO *bio = tls_pem_open(pem);
-    X509_CRL *crl = NULL;
-    while ((crl = PEM_read_bio_X509_CRL(bio, NULL, NULL, NULL)) != NULL) {
-        char *name = tls_name_text(X509_CRL_get_issuer(crl));
-        tls_notices_add_validity(
-            notices, mem_printf("the CRL of %s", name),
-            tls_period_of(X509_CRL_get0_lastUpdate(crl), X509_CRL_get0_nextUpdate(crl)),
-            "client certificates from this issuer are refused");
-        mem_free(name);
-        int count = sk_X509_CRL_push(crls, crl);
-        ASSERT(count > 0);
-    }
-    BIO_free(bio);
-}
-
-void tls_notices_add_trust(struct tls_notices *notices, const char *ca, const char *crl)
-{
-    STACK_OF(X509_CRL) *crls = sk_X509_CRL_new_null();
-    if (crl != NULL) {
-        add_crls(notices, crl, crls);
-    }
-    BIO *bio = tls_pem_open(ca);
-    X509 *x509 = NULL;
-    while ((x509 = PEM_read_bio_X509(bio, NULL, NULL, NULL)) != NULL) {
-        char *name = tls_name_text(X509_get_subject_name(x509));
-        add_ca(notices, x509, name);
-        if (crl != NULL && !has_crl(x509, crls)) {
+        if (needs_lists && !has_list) {
             tls_notices_add(notices,
                             mem_printf("no CRL is signed by %s: client certificates from this "
                                        "issuer are refused, and its intermediates are not checked "
@@ -133,9 +123,29 @@ void tls_notices_add_trust(struct tls_notices *notices, const char *ca, const ch
                                        name));
         }
         mem_free(name);
-        X509_free(x509);
     }
-    BIO_free(bio);
-    sk_X509_CRL_pop_free(crls, X509_CRL_free);
     tls_err_clear();
+}
+
+void tls_notices_add_trust(struct tls_notices *notices, const char *ca, const char *crl)
+{
+    struct tls_client_trust *trust = tls_client_trust_read(ca, crl);
+    for (size_t i = 0; i < trust->crl_count; i++) {
+        add_crl(notices, trust->crls[i], LEAD_PARTS);
+    }
+    add_cas(notices, trust, crl != NULL, trust->crls, trust->crl_count);
+    shared_unref(trust);
+}
+
+void tls_notices_add_fetched(struct tls_notices *notices, const struct tls_client_trust *trust,
+                             const struct tls_crl_set *crls)
+{
+    if (crls->count == 0) {
+        tls_notices_add(notices, mem_strdup("no CRL has arrived from crlUrls yet: all client "
+                                            "certificates are refused until one does"));
+    }
+    for (size_t i = 0; i < crls->count; i++) {
+        add_crl(notices, crls->lists[i], FETCHED_LEAD_PARTS);
+    }
+    add_cas(notices, trust, crls->count > 0, crls->lists, crls->count);
 }

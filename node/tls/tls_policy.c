@@ -10,6 +10,7 @@
 #include "node/base/mem.h"
 #include "node/base/pem.h"
 #include "node/base/shared_value.h"
+#include "node/tls/tls_crl.h"
 #include "node/tls/tls_err.h"
 #include "node/tls/tls_impl.h"
 
@@ -300,6 +301,11 @@ static int share_pem(struct pem_type *type, const char *pem, char **ret_text, st
 static void policy_deinit(void *value)
 {
     struct tls_policy *policy = value;
+    if (policy->base != NULL) {
+        shared_unref(policy->base);
+        shared_unref(policy->crls);
+        return;
+    }
     mem_free(policy->ciphers);
     mem_free(policy->ciphersuites);
     mem_free(policy->groups);
@@ -414,6 +420,28 @@ int tls_policy_new(const struct tls_policy_spec *spec, struct tls_policy **ret_p
     shared_unref(ca);
     shared_unref(crl);
     return rc;
+}
+
+struct tls_policy *tls_policy_with_crls(struct tls_policy *policy, struct tls_crl_set *crls)
+{
+    const void *const key[] = {policy, crls}; /* the result keeps both */
+    struct tls_policy *result = shared_find(&policies, (const void *)key, sizeof(key));
+    if (result != NULL) {
+        return result;
+    }
+    ASSERT(policy->client_auth != TLS_CLIENT_AUTH_OFF);
+    result = shared_new(&policies, sizeof(*result));
+    *result = *policy;
+    result->base = shared_ref(policy);
+    result->crls = shared_ref(crls);
+    result->client_crl = NULL;
+    struct digest digest;
+    digest_begin(&digest, "lists");
+    digest_bytes(&digest, policy->digest, sizeof(policy->digest));
+    digest_bytes(&digest, crls->digest, sizeof(crls->digest));
+    digest_end(&digest, result->digest);
+    shared_publish(result, (const void *)key, sizeof(key));
+    return result;
 }
 
 void tls_policy_ref(struct tls_policy *policy)

@@ -92,6 +92,11 @@ static void restrict_handshake(struct placeholder *self, Skein__RouteSpec *spec)
         auth->ca = unconst(placeholder_unused_ca);
         auth->crl = NULL;
     }
+    if (from->n_crl_urls != 0) { /* an older node would admit revoked clients */
+        auth->ca = unconst(placeholder_unused_ca);
+        auth->crl = NULL;
+        auth->n_crl_urls = 0;
+    }
     self->tls = *spec->tls;
     self->tls.client_auth = auth;
     spec->tls = &self->tls;

@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/regex.h"
+#include "node/base/url.h"
 #include "proto/codec/scalar.h"
 #include "proto/compact.h"
 
@@ -434,6 +435,24 @@ static void check_subject_pattern(struct faults *faults, const char *pattern)
     regex_free(regex);
 }
 
+static void check_crl_urls(struct faults *faults, const Skein__ClientAuth *auth)
+{
+    for (size_t i = 0; i < auth->n_crl_urls; i++) {
+        const char *url = auth->crl_urls[i];
+        struct url_origin origin;
+        bool is_valid = url_has_plain_origin(url, true) && url_origin_parse(url, &origin);
+        for (const char *at = url; is_valid && *at != '\0'; at++) {
+            is_valid = *at > ' ' && *at <= '~';
+        }
+        if (!is_valid) {
+            size_t item = faults_enter_item(faults, "crlUrls", i);
+            fault_add(faults, "is not an http:// or https:// URL in ASCII, without a user or a "
+                              "space (write it as %%20)");
+            faults_leave(faults, item);
+        }
+    }
+}
+
 void check_client_auth(struct faults *faults, const Skein__ClientAuth *auth)
 {
     if (auth == NULL) {
@@ -452,6 +471,7 @@ void check_client_auth(struct faults *faults, const Skein__ClientAuth *auth)
     check_absent(faults, "subjectPattern", off && auth->subject_pattern != NULL,
                  "with policy: Off");
     check_subject_pattern(faults, auth->subject_pattern);
+    check_crl_urls(faults, auth);
     faults_leave(faults, mark);
 }
 

@@ -3,10 +3,13 @@
  * Certificates, keys, CAs, CRLs and OCSP responses in every role, through a real node. The input
  * is a JSON object of PEM texts: chain, key, ca, crl, and ocsp with any label. The node is given
  * them as objects. Then a client and an endpoint present the same chain in real handshakes.
+ * The CRL is also read as the response of a server, as PEM and as DER.
  */
 #include "tests/fuzz/support/target.h"
 
 #include "node/base/mem.h"
+#include "node/base/shared_value.h"
+#include "node/tls/tls_crl.h"
 #include "tests/fuzz/support/traffic.h"
 
 #include <openssl/pem.h>
@@ -110,12 +113,48 @@ static SSL_CTX *peer_context(const json_t *input)
     return ctx;
 }
 
+/* What one node accepts, the others must load as the same list. */
+static void read_response(const void *bytes, size_t len, const struct tls_client_trust *trust)
+{
+    struct tls_crl *list = NULL;
+    struct err_info err = {0};
+    if (tls_crl_read(bytes, len, trust, &list, &err) != RC_OK) {
+        return;
+    }
+    uint8_t *der = tls_crl_encode(list);
+    struct tls_crl *loaded = tls_crl_load(der, list->size, &list->signer);
+    ASSERT(loaded != NULL && memcmp(loaded->digest, list->digest, sizeof(list->digest)) == 0);
+    ASSERT(tls_crls_are_versions(list, loaded) && !tls_crl_supersedes(list, loaded));
+    shared_unref(loaded);
+    shared_unref(list);
+    mem_free(der);
+}
+
+static void fetch_crl(const json_t *input)
+{
+    const char *pem = field(input, "crl");
+    json_t *base64 = pem_content(pem);
+    if (base64 == NULL) {
+        return;
+    }
+    struct tls_client_trust *trust = tls_client_trust_read(field(input, "ca"), NULL);
+    read_response(pem, strlen(pem), trust);
+    unsigned char *der = mem_new(json_string_length(base64) + 1);
+    int len = EVP_DecodeBlock(der, (const unsigned char *)json_string_value(base64),
+                              (int)json_string_length(base64));
+    read_response(der, (size_t)MAX(len, 0), trust);
+    mem_free(der);
+    shared_unref(trust);
+    json_decref(base64);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     json_t *input = json_loadb((const char *)data, size, 0, NULL);
     if (input == NULL) {
         return 0;
     }
+    fetch_crl(input);
     if (apply_route(input, apply_certificate(input))) {
         SSL_CTX *ctx = peer_context(input);
         const struct traffic_options options = {.port = PORT_HTTPS,

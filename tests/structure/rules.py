@@ -38,7 +38,7 @@ LAYERS = {
                    "filter cache auth limits", "upstream", "client", "tcp", "udp", "quic"),
     "node/control": ("module", "cluster", "config", "compile", "routing", "ownership", "status", "explain", "failover",
                      "keys", "impact", "history", "conflicts", "writes", "purge", "bans", "traffic", "guard", "crash",
-                     "acme", "limits", "oidc", "policy", "join", "confinement", "problems", "incidents"),
+                     "acme", "limits", "oidc", "crls", "policy", "join", "confinement", "problems", "incidents"),
 }
 
 # Files that lie in the folder of their feature, but follow the rules of another layer.

@@ -42,7 +42,7 @@ class Identity:
 
 def issue(name: str, issuer: Optional[Identity] = None, *, ca: bool = False, key: Any = None,
           expires: float = 400 * DAY, subject: str = "", responder: bool = False,
-          alt_names: Sequence[Any] = (), public: bool = False) -> Identity:
+          alt_names: Sequence[Any] = (), public: bool = False, extensions: Sequence[Any] = ()) -> Identity:
     """Without an issuer, the result is a root CA. subject is RFC 4514 text that replaces CN=name."""
     key = key or ec.generate_private_key(ec.SECP256R1())
     own = x509.Name.from_rfc4514_string(subject or f"CN={name}")
@@ -64,6 +64,8 @@ def issue(name: str, issuer: Optional[Identity] = None, *, ca: bool = False, key
         builder = builder.add_extension(timestamps, False)
     if responder:
         builder = builder.add_extension(x509.ExtendedKeyUsage([x509.OID_OCSP_SIGNING]), False)
+    for extension in extensions:
+        builder = builder.add_extension(extension, False)
     cert = builder.sign(issuer.key if issuer else key, hashes.SHA256())
     pem = cert.public_bytes(PEM).decode()
     key_pem = key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode()
@@ -76,11 +78,18 @@ def costly_key(bits: int = 4096) -> Any:
     return rsa.generate_private_key(65537, bits)
 
 
-def crl(issuer: Identity, *revoked: Identity, expires: float = 30 * DAY) -> str:
-    builder = x509.CertificateRevocationListBuilder(issuer.cert.subject, _from_now(-2 * DAY), _from_now(expires))
-    for one in revoked:
-        entry = x509.RevokedCertificateBuilder(one.cert.serial_number, _from_now(-3 * DAY))
-        builder = builder.add_revoked_certificate(entry.build())
+def crl(issuer: Identity, *revoked: Identity, expires: float = 30 * DAY, issued: float = -2 * DAY,
+        number: Optional[int] = None, strangers: int = 0, extension: Any = None) -> str:
+    """`strangers` adds that many entries for other certificates, with serial numbers of 16 bytes."""
+    serials = [one.cert.serial_number for one in revoked] + [2**126 + i for i in range(strangers)]
+    when = _from_now(-3 * DAY)
+    builder = x509.CertificateRevocationListBuilder(
+        issuer.cert.subject, _from_now(issued), _from_now(expires),
+        revoked_certificates=[x509.RevokedCertificateBuilder(serial, when).build() for serial in serials])
+    if number is not None:
+        builder = builder.add_extension(x509.CRLNumber(number), False)
+    if extension is not None:
+        builder = builder.add_extension(extension, True)
     return builder.sign(issuer.key, hashes.SHA256()).public_bytes(PEM).decode()
 
 

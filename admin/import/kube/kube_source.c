@@ -129,9 +129,10 @@ bool kube_emit(struct source *source, const json_t *at, json_t *document)
     kube_set(document, "metadata.annotations",
              json_pack("{ss ss*}", SOURCE_ANNOTATION, source->id, KUBE_POLICY_ANNOTATION,
                        source->policy_hash));
-    /* A tenant chooses the provider's address, so the nodes must keep it away from their own. */
-    kube_set_text(document, "metadata.writtenBy",
-                  value_at(document, "spec.auth.oidc") != NULL ? "Tenant" : "");
+    /* A tenant chooses these addresses, so the nodes must keep them away from their own. */
+    bool names_server = value_at(document, "spec.auth.oidc") != NULL ||
+                        value_at(document, "spec.tls.clientAuth.crlUrls") != NULL;
+    kube_set_text(document, "metadata.writtenBy", names_server ? "Tenant" : "");
     if (!kube_validate(source, document)) {
         return false;
     }

@@ -10,6 +10,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
+#include "node/control/impact/impact_certificates.h"
 #include "node/control/impact/impact_https.h"
 #include "node/control/impact/impact_int.h"
 #include "node/control/impact/impact_policies.h"
@@ -46,6 +47,7 @@ struct verdict {
     bool serves_plain; /* it passes on or redirects plain HTTP requests */
     bool denies_plain;
     bool bad_certificate;
+    struct served_certificates certificates;
     const char *missing_ca; /* the part of Settings that its automatic certificate lacks */
 };
 
@@ -156,17 +158,26 @@ static bool fits(const struct cert *cert, const char *host)
            (is_catch_all ? strcmp(cert->id, CERT_STANDARD) != 0 : tls_cert_covers(cert->tls, host));
 }
 
-static bool has_certificate(const struct routing *routing, const struct host *host)
+/* Returns those that the host's clients get, or none if they do not fit it. */
+static struct served_certificates certificates_of(const struct routing *routing,
+                                                  const struct host *host)
 {
+    struct served_certificates served = {.routing = routing};
     if (host->tls->shown_count > 0 && host->tls->shown[0].cert->tls != NULL) {
-        return fits(host->tls->shown[0].cert, host->name);
+        bool fit = fits(host->tls->shown[0].cert, host->name);
+        for (size_t i = 0; fit && i < host->tls->shown_count; i++) {
+            served.items[served.count++] = host->tls->shown[i].cert;
+        }
+        return served;
     }
     for (size_t i = 0; host->table != NULL && i < host->table->cert_count; i++) {
         if (fits(host->table->certs[i], host->name)) {
-            return true;
+            return (struct served_certificates){routing, {host->table->certs[i]}, 1};
         }
     }
-    return fits(routing->certs.standard, host->name);
+    served.items[0] = routing->certs.standard;
+    served.count = fits(routing->certs.standard, host->name);
+    return served;
 }
 
 static bool has_tls(const Skein__RouteTls *tls)
@@ -246,8 +257,10 @@ static struct verdict judge_route(const struct routing *routing, const struct ro
             verdict.has_tls && spec->tls->insecure == SKEIN__ROUTE_TLS__INSECURE__Deny;
         verdict.serves_plain = !verdict.denies_plain;
     }
-    verdict.bad_certificate =
-        spec->tls != NULL && host->tls != NULL && !has_certificate(routing, host);
+    if (spec->tls != NULL && host->tls != NULL) {
+        verdict.certificates = certificates_of(routing, host);
+        verdict.bad_certificate = verdict.certificates.count == 0;
+    }
     return verdict;
 }
 
@@ -261,6 +274,8 @@ static struct verdict judge_tcp_route(const struct routing *routing, const struc
     }
     if (tcp_route_certificate_error(route) != NULL) {
         verdict.outage = "the route would have no valid Certificate";
+    } else if (route->tls != NULL) {
+        verdict.certificates = (struct served_certificates){routing, {route->tls->cert}, 1};
     }
     if (!route->admitted) {
         bool by_listener = route->claimed_by != NULL && strchr(route->claimed_by, '/') == NULL;
@@ -308,6 +323,10 @@ static char *regression(struct verdict before, struct verdict after)
     }
     if (after.bad_certificate && !before.bad_certificate) {
         return mem_strdup("no valid Certificate would cover the host");
+    }
+    char *text = served_certificates_regression(&before.certificates, &after.certificates);
+    if (text != NULL) {
+        return text;
     }
     if (before.serves_plain && after.denies_plain) {
         return mem_strdup("plain HTTP would get 404; set tls.insecure to Redirect or Allow");
@@ -822,6 +841,35 @@ static void count_policy_routes(void *state)
     }
 }
 
+static void add_policy_routes(void *state)
+{
+    struct assessment *assessment = state;
+    for (const struct admin_subject *subject; (subject = next_subject(assessment)) != NULL;) {
+        const char *ids[POLICY_ROUTES_EXAMINED];
+        size_t count = subject->kind->descriptor == &skein__policy__descriptor
+                           ? policy_census_first_routes(&assessment->census, subject->id, ids)
+                           : 0;
+        for (size_t i = 0; i < count; i++) {
+            (void)preview_add(&assessment->after, kind_by_name("Route"), ids[i]);
+        }
+    }
+}
+
+static const struct object *find_previewed_route(void *state, const char *id)
+{
+    return preview_find(&((struct assessment *)state)->after, kind_by_name("Route"), id);
+}
+
+static void predict_status(void *state, const struct object *object)
+{
+    struct assessment *assessment = state;
+    struct preview *after = &assessment->after;
+    status_fill(after->routing, assessment->parts.core, object);
+    tls_watch_change(after->routing, object, object);
+    tls_watch_status(after->routing, object, status_warn);
+    predict_acme(after, object);
+}
+
 static void predict_statuses(void *state)
 {
     struct assessment *assessment = state;
@@ -834,11 +882,10 @@ static void predict_statuses(void *state)
         const struct object *object = preview_find(after, subject->kind, subject->id);
         json_t *concerns = NULL;
         if (object != NULL) {
-            status_fill(after->routing, assessment->parts.core, object);
-            tls_watch_change(after->routing, object, NULL);
-            tls_watch_status(after->routing, object, status_warn);
-            predict_acme(after, object);
+            predict_status(assessment, object);
             impact_policy_status(&assessment->census, after, &assessment->effect, object);
+            policy_show_route_warnings(&assessment->census, object, find_previewed_route,
+                                       predict_status, assessment);
             concerns = show_concerns(object);
             message_free(object->message->status);
             object->message->status = NULL;
@@ -926,6 +973,12 @@ static void assess_edits(void *state)
 {
     struct assessment *assessment = state;
     losses_from_edits(&assessment->losses, &assessment->after);
+}
+
+static void assess_client_certificates(void *state)
+{
+    struct assessment *assessment = state;
+    losses_from_client_certificates(&assessment->losses, &assessment->after);
 }
 
 static void add_changes(void *state)
@@ -1061,13 +1114,26 @@ static struct assessment *assessment_new(const struct impact_parts *parts,
 static json_t *predict_slice(const struct impact_parts *parts,
                              const struct admin_prediction *request, struct admin_slices *slices)
 {
-    static const impact_step steps[] = {
-        apply_policies,        collect_claims,     preview_owners,
-        assess_shard_exposure, assess_lost_fields, assess_edits,
-        assess_overrides,      index_plain_routes, assess_hidden_https,
-        add_changes,           add_exposures,      assess_routes,
-        describe_all,          add_subjects,       count_policy_routes,
-        predict_statuses,      free_previews,      NULL};
+    static const impact_step steps[] = {apply_policies,
+                                        collect_claims,
+                                        preview_owners,
+                                        assess_shard_exposure,
+                                        assess_lost_fields,
+                                        assess_edits,
+                                        assess_client_certificates,
+                                        assess_overrides,
+                                        index_plain_routes,
+                                        assess_hidden_https,
+                                        add_changes,
+                                        add_exposures,
+                                        assess_routes,
+                                        describe_all,
+                                        add_subjects,
+                                        count_policy_routes,
+                                        add_policy_routes,
+                                        predict_statuses,
+                                        free_previews,
+                                        NULL};
     struct admin_slices *paused =
         request->paused != NULL ? request->paused : &(struct admin_slices){0};
     if (paused->state == NULL) {

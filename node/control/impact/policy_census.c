@@ -20,6 +20,7 @@ struct policy_tally {
     json_t *matches;  /* the number of Routes, by entry of `hosts` or "KEY=VALUE" of the selector */
     json_t *problems; /* by the id of a Route: why it is closed or less protected */
     json_t *conflicts; /* likewise: the conflict between this Policy and another */
+    json_t *routes;    /* the set of their ids */
     char id[];
 };
 
@@ -38,6 +39,7 @@ static struct policy_tally *add_tally(struct policy_census *census, const char *
     tally->matches = json_object();
     tally->problems = json_object();
     tally->conflicts = json_object();
+    tally->routes = json_object();
     HASH_ADD_KEYPTR(hh, census->tallies, tally->id, (unsigned)len, tally);
     return tally;
 }
@@ -54,6 +56,7 @@ static void free_tally(struct policy_tally *tally)
     json_decref(tally->matches);
     json_decref(tally->problems);
     json_decref(tally->conflicts);
+    json_decref(tally->routes);
     mem_free(tally);
 }
 
@@ -67,6 +70,7 @@ void policy_census_copy(struct policy_census *to, const struct policy_census *fr
         (void)json_object_update(tally->matches, source->matches);
         (void)json_object_update(tally->problems, source->problems);
         (void)json_object_update(tally->conflicts, source->conflicts);
+        (void)json_object_update(tally->routes, source->routes);
     }
 }
 
@@ -178,6 +182,7 @@ void policy_census_add(struct policy_census *census, const char *id,
         }
         if (tally != NULL) {
             count_matches(tally, policy, route, 1);
+            (void)json_object_set_new(tally->routes, id, json_true());
             (void)json_object_set_new(tally->problems, id, /* which ignores NULL */
                                       find_problem(route, policy, refusal, settings));
         }
@@ -195,8 +200,9 @@ void policy_census_remove(struct policy_census *census, const char *id,
         count_matches(tally, route->policies.items[i], route, -1);
         (void)json_object_del(tally->problems, id);
         (void)json_object_del(tally->conflicts, id);
+        (void)json_object_del(tally->routes, id);
         size_t size = json_object_size(tally->matches) + json_object_size(tally->problems) +
-                      json_object_size(tally->conflicts);
+                      json_object_size(tally->conflicts) + json_object_size(tally->routes);
         if (size == 0 && !census->is_fixed) {
             HASH_DEL(census->tallies, tally);
             free_tally(tally);
@@ -213,19 +219,36 @@ const char *policy_census_problem(const struct policy_census *census, const char
     return tally != NULL ? json_string_value(json_object_get(tally->problems, route_id)) : NULL;
 }
 
-/* Shows the Routes with the first ids, which do not depend on the order of events. */
-static void warn_of_routes(json_t *routes, const struct object *object)
+/* Finds the Routes with the first ids, which do not depend on the order of events. */
+static size_t find_first(json_t *routes, const char **first, size_t max)
 {
-    const char *first[PROBLEMS_SHOWN + 1] = {0};
     size_t count = 0;
     for (void *at = json_object_iter(routes); at != NULL; at = json_object_iter_next(routes, at)) {
-        size_t place = count;
-        for (; place > 0 && strcmp(json_object_iter_key(at), first[place - 1]) < 0; place--) {
+        const char *id = json_object_iter_key(at);
+        if (count == max && strcmp(id, first[max - 1]) > 0) {
+            continue;
+        }
+        count += count < max;
+        size_t place = count - 1;
+        for (; place > 0 && strcmp(id, first[place - 1]) < 0; place--) {
             first[place] = first[place - 1];
         }
-        first[place] = json_object_iter_key(at);
-        count += count < PROBLEMS_SHOWN;
+        first[place] = id;
     }
+    return count;
+}
+
+size_t policy_census_first_routes(const struct policy_census *census, const char *policy_id,
+                                  const char *ret_ids[POLICY_ROUTES_EXAMINED])
+{
+    const struct policy_tally *tally = find_tally(census, policy_id);
+    return tally != NULL ? find_first(tally->routes, ret_ids, POLICY_ROUTES_EXAMINED) : 0;
+}
+
+static void warn_of_routes(json_t *routes, const struct object *object)
+{
+    const char *first[PROBLEMS_SHOWN] = {0};
+    size_t count = find_first(routes, first, PROBLEMS_SHOWN);
     for (size_t i = 0; i < count; i++) {
         status_warn(object, mem_printf("Route %s %s", first[i],
                                        json_string_value(json_object_get(routes, first[i]))));

@@ -65,4 +65,18 @@ const char *policy_census_problem(const struct policy_census *census, const char
 void policy_census_warn(const struct policy_census *census, const struct route_policy *policy,
                         size_t route_count, const struct object *object);
 
+enum { POLICY_ROUTES_EXAMINED = 16 };
+
+/* The first ids of the Policy's Routes, borrowed. Returns their number. */
+size_t policy_census_first_routes(const struct policy_census *census, const char *policy_id,
+                                  const char *ret_ids[POLICY_ROUTES_EXAMINED]);
+
+/* ---- policy_route_warnings.c ---- */
+
+/* Adds the warnings of those Routes to the status of a Policy, and ignores other kinds. `find` may
+ * return NULL. `fill` gives a Route without a status its warnings; the status is then dropped. */
+void policy_show_route_warnings(const struct policy_census *census, const struct object *policy,
+                                const struct object *(*find)(void *arg, const char *id),
+                                void (*fill)(void *arg, const struct object *route), void *arg);
+
 #endif

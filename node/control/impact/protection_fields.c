@@ -404,6 +404,7 @@ static bool verifies_clients(const Skein__ClientAuth *auth)
 const char *rule_client_auth(const struct field_change *change)
 {
     const Skein__ClientAuth *before = field_pointer(&change->before);
+    protection_check_lockout(change);
     if (!verifies_clients(before) ||
         (change->query->access_only && before->policy != SKEIN__CLIENT_AUTH__POLICY__Required)) {
         return NULL;
@@ -411,6 +412,7 @@ const char *rule_client_auth(const struct field_change *change)
     if (!verifies_clients(field_pointer(&change->after))) {
         return change->after.count == 0 ? REMOVED_TEXT : "would be turned off";
     }
+    protection_compare_crls(change);
     const char *pattern =
         ((const Skein__ClientAuth *)field_pointer(&change->after))->subject_pattern;
     if (before->subject_pattern != NULL && pattern != NULL &&

@@ -137,6 +137,13 @@ protection_rule rule_tls_profile;
 protection_rule rule_token_namespace;
 protection_rule rule_trusted_proxies;
 
+/* ---- protection_crls.c: parts of rule_client_auth, which report by themselves ---- */
+
+/* Reports that the revocation lists would refuse the clients of a CA. */
+void protection_check_lockout(const struct field_change *change);
+/* Reports an older or a missing list. Both specs verify clients. */
+void protection_compare_crls(const struct field_change *change);
+
 /* ---- protection_fields.c: the cache ---- */
 
 protection_rule rule_cache_quota;

@@ -9,6 +9,7 @@
 #include "node/base/work_count.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile_match.h"
+#include "node/control/impact/impact_certificates.h"
 #include "node/control/impact/lead_index.h"
 #include "node/control/impact/protection.h"
 #include "node/control/impact/wider_exposure.h"
@@ -30,7 +31,7 @@ struct losses {
     struct preview *after;
     json_t *backends;
     json_t *listeners;
-    json_t *names;      /* that a certificate no longer covers */
+    json_t *names;      /* that a certificate no longer covers, or covers worse */
     json_t *policies;   /* the namespaces whose endpoint policy changes; "" stands for Settings */
     json_t *selections; /* the namespaces whose labels change; "" stands for Shards and Nodes */
     bool selection;     /* that set is not empty */
@@ -383,7 +384,8 @@ static void add_changes(void *state)
         } else if (stored != NULL || type != &skein__backend__descriptor) {
             add_dependent_backends(after, change);
             (void)preview_add(after, change->kind, change->id);
-            any |= stored != NULL || type != &skein__certificate__descriptor;
+            any |= stored != NULL || type != &skein__certificate__descriptor ||
+                   new_certificate_may_hurt(after->live, change);
         }
     }
     search->has_suspects |= any;
@@ -435,9 +437,17 @@ static void compare_certificate(struct losses *losses, const char *id)
     const struct cert *before = find_cert(losses->after->live, id);
     const struct cert *after = find_cert(losses->after->routing, id);
     bool is_valid = after != NULL && cert_is_valid(after, (int64_t)(time_wall_ms() / 1000));
+    const struct routing *live = losses->after->live;
+    bool is_worse = before != NULL && is_valid && certificate_is_worse(live, before, after->tls);
     for (size_t i = 0; before != NULL && i < tls_cert_info(before->tls)->name_count; i++) {
         const char *name = tls_cert_info(before->tls)->names[i];
-        if (!is_valid || !tls_cert_covers(after->tls, name)) {
+        if (!is_valid || is_worse || !tls_cert_covers(after->tls, name)) {
+            insert(losses->names, name);
+        }
+    }
+    for (size_t i = 0; is_valid && i < tls_cert_info(after->tls)->name_count; i++) {
+        const char *name = tls_cert_info(after->tls)->names[i];
+        if (certificate_may_displace_better(live, id, after->tls, name)) {
             insert(losses->names, name);
         }
     }

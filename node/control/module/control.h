@@ -28,6 +28,7 @@
     X(tier) /* measures traffic for guards, and begins status.problems */                          \
     X(guards)                                                                                      \
     X(oidc)                                                                                        \
+    X(crls)                                                                                        \
     X(policies)                                                                                    \
     X(history)                                                                                     \
     X(crash_guard)                                                                                 \

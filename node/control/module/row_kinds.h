@@ -32,6 +32,7 @@ enum row_trait {
     X(LIST_PART_ROW_KIND, 42, list_parts, ROWS_QUARANTINE_BY_MODULE)                               \
     X(BAN_ROW_KIND, 43, bans, ROWS_PACKED | ROWS_QUARANTINE_DELETES)                               \
     X(INCIDENT_ROW_KIND, 44, incidents, ROWS_QUARANTINE_DELETES)                                   \
+    X(CRL_ROW_KIND, 47, crls, ROWS_QUARANTINE_DELETES)                                             \
     X(ADMIN_CERT_ROW_KIND, 48, admin_cert, ROWS_NEED_KEYS)
 
 #define X(name, number, module, traits) name = (number),

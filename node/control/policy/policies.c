@@ -168,6 +168,24 @@ static void fill_route_status(const struct policies *policies, const struct obje
     json_decref(sources);
 }
 
+static const struct object *find_route(void *arg, const char *id)
+{
+    return objects_find(((struct control *)arg)->objects, kind_by_name("Route"), id);
+}
+
+static void fill_route_warnings(void *arg, const struct object *route)
+{
+    const struct control *control = arg;
+    status_fill(control->routing, control->core, route);
+    tls_watch_status(control->routing, route, status_warn);
+    static const enum module_id sources[] = {MODULE_acme, MODULE_crls};
+    for (size_t i = 0; i < ARRAY_LEN(sources); i++) {
+        if (module_state(control, sources[i]) != NULL) {
+            module_table[sources[i]]->status(module_state(control, sources[i]), route);
+        }
+    }
+}
+
 static void fill_policy_status(const struct policies *policies, const struct object *object)
 {
     const struct route_policy *policy = policy_list_find(
@@ -177,6 +195,8 @@ static void fill_policy_status(const struct policies *policies, const struct obj
     status->has_routes = true;
     status->routes = (uint32_t)policy->route_count;
     policy_census_warn(&policies->census, policy, policy->route_count, object);
+    policy_show_route_warnings(&policies->census, object, find_route, fill_route_warnings,
+                               policies->control);
 }
 
 static void policies_status(const void *self, const struct object *object)

@@ -3,6 +3,7 @@
  */
 #include "node/base/mem.h"
 #include "node/control/compile/compile_tls.h"
+#include "node/control/routing/fetched_crls.h"
 #include "node/control/routing/routing_int.h"
 
 void tcp_route_tls_add(struct routing *routing, struct tcp_route *route)
@@ -87,7 +88,7 @@ int tcp_route_compile_tls(const struct routing *routing, const struct tcp_route 
         .inspect_ms =
             spec->timeouts != NULL ? (uint32_t)duration_ms(spec->timeouts->tls_inspect, 0) : 0,
     };
-    int rc = compile_tls_policy(spec->tls, settings, &ret_tls->policy, err);
+    int rc = routing_tls_policy(routing, route->object->id, spec->tls, &ret_tls->policy, err);
     if (rc == RC_OK && spec->tls->termination == SKEIN__ROUTE_TLS__TERMINATION__Reencrypt) {
         rc = compile_reencrypt(spec->tls, "*", &ret_tls->target, err);
     }

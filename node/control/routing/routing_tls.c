@@ -10,7 +10,9 @@
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
+#include "node/control/routing/fetched_crls.h"
 #include "node/proxy/quic/proxy_http3.h"
+#include "node/tls/tls_trust.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/route_tls.h"
 
@@ -206,6 +208,15 @@ static size_t choose_certificates(const struct routing *routing, const struct ho
                         chosen);
 }
 
+static const struct cert *flawed_certificate(struct cert *const *chosen, size_t count)
+{
+    size_t at = 0;
+    while (at + 1 < count && tls_cert_server_flaw(chosen[at]->tls) == NULL) {
+        at++;
+    }
+    return chosen[at];
+}
+
 static void settle_certificate(struct routing *routing, struct host *host,
                                const struct route *decider, struct proxy_host_tls *tls)
 {
@@ -254,6 +265,10 @@ static void settle_certificate(struct routing *routing, struct host *host,
             warn(route, mem_printf("Certificate %s has expired or is not valid yet: clients will "
                                    "refuse it",
                                    cert->id));
+        } else if (tls_cert_server_flaw(tls->cert) != NULL) {
+            warn(route, mem_printf("Certificate %s %s: clients may refuse it",
+                                   flawed_certificate(chosen, count)->id,
+                                   tls_cert_server_flaw(flawed_certificate(chosen, count)->tls)));
         }
     }
 }
@@ -341,14 +356,16 @@ static bool needs_own_policy(const struct routing *routing, const struct route *
 
 /* policy is the host's; NULL: that of Settings. */
 static bool policy_differs(const struct routing *routing, const struct route *route,
-                           const struct tls_policy *policy)
+                           const struct route *decider, const struct tls_policy *policy)
 {
     CRASH_SCOPE(object_crash_subject(route_object(route)));
     struct tls_policy *own = NULL;
     struct err_info err = {0};
     const uint8_t *digest = policy_digest(policy != NULL ? policy : routing->tls_policy);
-    if (compile_tls_policy(route_spec(route_object(route))->tls, settings_tls_of(routing), &own,
-                           &err) != RC_OK) {
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
+    if (crl_sources_differ(routing, route->id, tls, decider->id,
+                           route_spec(route_object(decider))->tls) ||
+        routing_tls_policy(routing, route->id, tls, &own, &err) != RC_OK) {
         return true;
     }
     bool differs = own == NULL || digest == NULL ||
@@ -380,10 +397,10 @@ bool route_loses_tls(const struct routing *routing, const struct route *route,
     struct tls_policy *policy = NULL;
     struct err_info err = {0};
     if (compile_tls_has_policy(tls) &&
-        compile_tls_policy(tls, settings_tls_of(routing), &policy, &err) != RC_OK) {
+        routing_tls_policy(routing, decider->id, tls, &policy, &err) != RC_OK) {
         policy = NULL;
     }
-    bool loses = policy_differs(routing, route, policy);
+    bool loses = policy_differs(routing, route, decider, policy);
     tls_policy_unref(policy);
     return loses;
 }
@@ -394,7 +411,8 @@ static void settle_losers(struct routing *routing, struct host *host, const stru
 {
     struct route *route;
     for (route = host->routes; route != NULL; route = route->next) {
-        if (needs_own_policy(routing, route, decider) && policy_differs(routing, route, policy)) {
+        if (needs_own_policy(routing, route, decider) &&
+            policy_differs(routing, route, decider, policy)) {
             route->tls_lost = true;
             warn(route, mem_printf("the older route %s decides the TLS profile and mTLS settings "
                                    "of this host; this route differs, so its %s",
@@ -619,7 +637,7 @@ void host_tls_plan(struct routing *routing, struct host *host, struct host_tls_p
     ret_plan->tls.connection_group = choose_connection_group(host);
     ret_plan->tls.tickets_off = compile_tickets_off(tls, settings_tls_of(routing));
     if (compile_tls_has_policy(tls) &&
-        compile_tls_policy(tls, settings_tls_of(routing), &ret_plan->tls.policy, &err) != RC_OK) {
+        routing_tls_policy(routing, decider->id, tls, &ret_plan->tls.policy, &err) != RC_OK) {
         /* Without its policy it must not be served: all that reaches it is misdirected. */
         ret_plan->tls.policy = NULL;
         decider->tls_lost = true;
@@ -665,7 +683,7 @@ static void set_policy(struct routing *routing, const Skein__SettingsTls *tls)
     struct tls_policy *policy = NULL;
     struct err_info err = {0};
     MEM_FREE(routing->certs.policy_warning);
-    routing->certs.is_policy_stale = compile_tls_policy(NULL, tls, &policy, &err) != RC_OK;
+    routing->certs.is_policy_stale = routing_tls_policy(routing, "", NULL, &policy, &err) != RC_OK;
     if (routing->certs.is_policy_stale) {
         log_error("Settings: the previous TLS policy remains in effect", "reason=\"%s\"", err.text);
         routing->certs.policy_warning = mem_printf("this node cannot apply spec.tls: %s", err.text);

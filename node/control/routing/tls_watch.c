@@ -10,8 +10,10 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/module/findings.h"
+#include "node/control/routing/fetched_crls.h"
 #include "node/control/routing/routing_int.h"
 #include "node/tls/crypto.h"
+#include "node/tls/tls_trust.h"
 #include "proto/validate/private_keys.h"
 
 #include <jansson.h>
@@ -30,6 +32,7 @@ struct tls_bundle {
 struct tls_watched {
     const struct object *object;
     struct tls_bundle *bundles[LIST_KEYS];
+    struct crl_user *crl_user; /* with crlUrls, instead of the bundle for clients */
     struct tls_notices keys;
     int64_t logged_s; /* 0: never */
     UT_hash_handle hh;
@@ -75,8 +78,9 @@ static void bundle_release(struct tls_watch *watch, struct tls_bundle *bundle)
     }
 }
 
-static void find_bundles(struct tls_watch *watch, struct tls_watched *watched)
+static void find_bundles(struct routing *routing, struct tls_watched *watched)
 {
+    struct tls_watch *watch = &routing->certs.watch;
     const ProtobufCMessageDescriptor *descriptor = watched->object->kind->descriptor;
     const void *spec = watched->object->message->spec;
     const Skein__ClientAuth *auth = NULL;
@@ -94,7 +98,9 @@ static void find_bundles(struct tls_watch *watch, struct tls_watched *watched)
         const Skein__BackendTls *tls = ((const Skein__BackendSpec *)spec)->tls;
         ca = tls != NULL ? tls->ca : NULL;
     }
-    if (auth != NULL && auth->policy != SKEIN__CLIENT_AUTH__POLICY__Off) {
+    if (client_auth_fetches(auth)) {
+        watched->crl_user = crl_user_add(routing, watched->object, auth);
+    } else if (auth != NULL && auth->policy != SKEIN__CLIENT_AUTH__POLICY__Off) {
         watched->bundles[LIST_CLIENT_CA] = bundle_use(watch, auth->ca, auth->crl);
     }
     watched->bundles[LIST_ENDPOINT_CA] = bundle_use(watch, ca, NULL);
@@ -130,6 +136,7 @@ static void unwatch(struct tls_watch *watch, struct tls_watched *watched)
     HASH_DEL(watch->objects, watched);
     bundle_release(watch, watched->bundles[LIST_CLIENT_CA]);
     bundle_release(watch, watched->bundles[LIST_ENDPOINT_CA]);
+    crl_user_remove(watched->crl_user);
     tls_notices_clear(&watched->keys);
     mem_free(watched);
 }
@@ -141,7 +148,7 @@ void tls_watch_change(struct routing *routing, const struct object *now,
     struct tls_watched *old = find(watch, before);
     struct tls_watched fresh = {.object = now};
     if (now != NULL) {
-        find_bundles(watch, &fresh);
+        find_bundles(routing, &fresh);
         find_removed_keys(&fresh);
     }
     if (old != NULL) {
@@ -151,7 +158,7 @@ void tls_watch_change(struct routing *routing, const struct object *now,
         }
     }
     if (fresh.bundles[LIST_CLIENT_CA] != NULL || fresh.bundles[LIST_ENDPOINT_CA] != NULL ||
-        fresh.keys.count > 0 ||
+        fresh.crl_user != NULL || fresh.keys.count > 0 ||
         (now != NULL && now->kind->descriptor == &skein__certificate__descriptor)) {
         struct tls_watched *watched = mem_dup(&fresh, sizeof(fresh));
         HASH_ADD_PTR(watch->objects, object, watched);
@@ -166,8 +173,16 @@ void tls_watch_deinit(struct tls_watch *watch)
     while (watch->objects != NULL) {
         unwatch(watch, watch->objects);
     }
+    crl_scopes_free(watch);
+    tls_trust_free(watch->system);
     json_decref(watch->outdated);
-    watch->outdated = NULL;
+    *watch = (struct tls_watch){0};
+}
+
+const struct crl_feed *crl_feed_of(const struct routing *routing, const struct object *object)
+{
+    const struct tls_watched *watched = find(&routing->certs.watch, object);
+    return watched != NULL && watched->crl_user != NULL ? watched->crl_user->feed : NULL;
 }
 
 static struct notice_cursor notices_of(const struct routing *routing,
@@ -176,6 +191,9 @@ static struct notice_cursor notices_of(const struct routing *routing,
     struct notice_cursor cursor = {.lists[LIST_KEYS] = &watched->keys, .now_s = now_s};
     for (size_t i = 0; i < ARRAY_LEN(watched->bundles); i++) {
         cursor.lists[i] = watched->bundles[i] != NULL ? &watched->bundles[i]->notices : NULL;
+    }
+    if (watched->crl_user != NULL) {
+        cursor.lists[LIST_CLIENT_CA] = &watched->crl_user->feed->notices;
     }
     struct cert *cert = NULL;
     if (watched->object->kind->descriptor == &skein__certificate__descriptor) {

@@ -16,6 +16,9 @@ struct tls_watch {
     struct tls_watched *objects; /* only those with something to watch */
     struct tls_bundle *bundles;  /* parsed once, however many objects repeat them */
     struct json_t *outdated;     /* for tls_watch_find_problems; NULL: none */
+    struct crl_scope *scopes;    /* fetched_crls.h */
+    struct tls_trust *system;    /* the system's CAs; NULL until a prediction needs them */
+    bool has_new_feed;           /* until the module that fetches CRLs has seen it */
 };
 
 /* An object was created (before is NULL), changed, or deleted (now is NULL). */

@@ -607,6 +607,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
         status_warn(object, secrets_placeholder_warning(message->spec));
     }
     status_address_lists(routing, object);
+    status_certificate_uses(routing, object);
     warn_of_unsupported(routing, object);
     status_warn(object, probe_tls_warning(routing, object));
     egress_warnings(routing, object, status_warn);

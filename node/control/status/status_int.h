@@ -24,6 +24,12 @@ void status_endpoints(const struct routing *routing, const struct object *object
  * UdpRoute if this node needs its port. */
 void status_udp_warnings(const struct routing *routing, const struct object *route);
 
+/* ---- status_certificate_uses.c ---- */
+
+/* Warns a Certificate, and an object that names one, if it is unfit for that use. The host of a
+ * Route has its own warnings. */
+void status_certificate_uses(const struct routing *routing, const struct object *object);
+
 /* ---- status_listener.c ---- */
 
 /* Sets the object's status. */

@@ -119,7 +119,8 @@ Route/site:
                 ciphersuites: [TLS_AES_256_GCM_SHA384], groups: [P-256, X25519]}
 - {tls: {http2: false, http3: true}}
 - {tls: &optional {clientAuth: {policy: Optional, ca: $CA}}}
-- tls: &required {clientAuth: {policy: Required, ca: $CAS, crl: $CRL, subjects: [CN=a*], subjectPattern: ann, verifyDepth: 2}}
+- tls: &required {clientAuth: {policy: Required, ca: $CAS, crl: $CRL, subjects: [CN=a*], subjectPattern: ann, verifyDepth: 2,
+                              crlUrls: [$CRL_URL], crlInterval: 1h}}
   # Plaintext clients have no certificate.
   refuses: [h1c, h2c]
 

@@ -127,7 +127,7 @@ class FieldSite(Site):
         closed, port = f"127.0.0.1:{free_port()}", self.ports["tcp"]
         values = {
             "CA": self.ca.pem, "CAS": self.ca.pem + x509.issue("other").pem, "CRL": x509.crl(self.ca),
-            "JWT_SECRET": SECRET, "API_KEY": API_KEY, "HASH": "ab" * 32,
+            "CRL_URL": f"http://{closed}/ca.crl", "JWT_SECRET": SECRET, "API_KEY": API_KEY, "HASH": "ab" * 32,
             "JWKS": json.dumps({"keys": [json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(RSA.public_key()))]}),
             "PUBLIC_KEY": RSA.public_key().public_bytes(
                 x509.PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode(),
