@@ -172,7 +172,7 @@ static const struct option_row {
     {OPTION_CLUSTER_CA, 0, "--cluster-ca", NULL, 0,
      "Like `--tls`, with a certificate from the cluster's own CA. `skeinctl ca` prints its root."},
     {OPTION_ENDPOINT_TLS, 0, "--endpoint-ca", "FILE", AT(endpoint_ca),
-     "CA certificates (PEM) that verify `https://` endpoints, or their self-signed certificate. "
+     "CA certificates that verify `https://` endpoints, or their self-signed certificate. "
      "Default: the system's."},
     {OPTION_ENDPOINT_TLS, 0, "--endpoint-name", "NAME", AT(endpoint_name),
      "The server name that is sent to `https://` endpoints and expected in their certificates. "
@@ -184,6 +184,8 @@ static const struct option_row {
      "Require this user's password, which is typed or read from standard input."},
     {OPTION_HTPASSWD, 0, "--htpasswd", "FILE", AT(htpasswd),
      "Require a user of this htpasswd file, or of standard input for `-`."},
+    {OPTION_PASSWORD_FILE, 0, "--password-file", "FILE", AT(password_file),
+     "Read the password of an encrypted key or archive from this file, or from standard input for `-`. Default: `SKEIN_CERT_PASSWORD`, then the terminal."},
     {OPTION_ADVERTISE, 0, "--advertise", "ADDRESS", AT(advertise),
      "IP address, with an optional port, at which peers reach this node. With `:PORT` or by "
      "default, the address is detected: once with `--start`, and otherwise at each start."},

@@ -132,6 +132,10 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_RESPONSE_HEADER   OPTION_BIT(98)
 #define OPTION_RESPONSE_STATUS   OPTION_BIT(99)
 
+#define OPTION_PASSWORD_FILE OPTION_BIT(120)
+#define OPTION_NEXT OPTION_BIT(121)
+#define OPTION_REQUEST OPTION_BIT(122)
+
 #define OPTION_SHARED           OPTION_BIT(123)
 #define OPTION_START            OPTION_BIT(124)
 #define OPTION_CHECK            OPTION_BIT(125)
@@ -206,6 +210,7 @@ struct args {
     const char *acme_email;
     const char *basic_auth;
     const char *htpasswd;
+    const char *password_file;
     const char *advertise;
     const char *admin_listen;
     const char *monitoring_listen;

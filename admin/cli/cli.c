@@ -47,10 +47,10 @@ const struct command commands[] = {
      "existing Route, and `--site` converts the host. On a site, TLS and the password of the path "
      "`/` belong to its Policy. Example: `skeinctl expose app.example.com 10.0.0.5:3000 --site "
      "--acme`"},
-    {"create", HELP_SECURITY, "certificate NAME --cert FILE --key FILE",
-     "Create a Certificate from PEM files.",
-     OPTIONS_CREATE | OPTION_CERT | OPTION_KEY | OPTION_CLIENT_CERT | OPTION_CLIENT_KEY, 2, 2,
-     cmd_create, "Each file may hold up to 1 MiB."},
+    {"create", HELP_SECURITY, "certificate NAME --cert FILE [--key FILE]",
+     "Create a Certificate from the files of a CA.",
+     OPTIONS_CREATE | OPTION_CERT | OPTION_KEY | OPTION_CLIENT_CERT | OPTION_CLIENT_KEY | OPTION_PASSWORD_FILE, 2, 2,
+     cmd_create, "A file may be PEM, DER, PKCS #7 or PKCS #12, and hold up to 1 MiB."},
     {"get", HELP_CORE, "KIND[,KIND...] [NAME...]", "List objects, or show the named ones.",
      OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_SELECTOR | OPTION_TROUBLED,
      0, ARGS_WORDS_MAX, cmd_get,

@@ -6,9 +6,9 @@
  */
 #include "admin/cli/cli.h"
 
+#include "admin/cli/certificate_files.h"
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
-#include "node/base/pem.h"
 #include "node/base/user_text.h"
 #include "proto/codec/block_list.h"
 #include "proto/codec/json.h"
@@ -49,48 +49,44 @@ static int secret_of(const struct buf *raw, json_t **ret_value, struct err_info 
     return *ret_value != NULL ? RC_OK : err_set(err, RC_INVALID, "is not UTF-8 text");
 }
 
-static bool is_wanted_block(const char *block, bool with_keys)
+/* The kinds that a PEM field takes from its source. */
+static unsigned kinds_of(const ProtobufCFieldDescriptor *field, enum field_content content,
+                         bool skips_secrets)
 {
-    static const char *const labels[] = {
-        "CERTIFICATE",     "TRUSTED CERTIFICATE", "X509 CRL",
-        "PUBLIC KEY",      "RSA PUBLIC KEY",      "PRIVATE KEY",
-        "RSA PRIVATE KEY", "EC PRIVATE KEY",      "ENCRYPTED PRIVATE KEY"};
-    const char *label = block + strlen("-----BEGIN ");
-    for (size_t i = 0; i < ARRAY_LEN(labels); i++) {
-        size_t len = strlen(labels[i]);
-        if (strncmp(label, labels[i], len) == 0 && label[len] == '-') {
-            return with_keys || strstr(labels[i], "PRIVATE") == NULL;
-        }
+    if (content != CONTENT_PUBLIC_PEM) {
+        return content == CONTENT_PRIVATE_KEY ? CERT_ITEM_PRIVATE_KEY : 0;
     }
-    return false;
+    if (strcmp(field->name, "chain") == 0) { /* a node moves the private key out of a chain */
+        return CERT_ITEM_CERTIFICATE | (skips_secrets ? 0 : CERT_ITEM_PRIVATE_KEY);
+    }
+    if (strcmp(field->name, "crl") == 0) {
+        return CERT_ITEM_CRL;
+    }
+    return CERT_ITEM_CERTIFICATE | CERT_ITEM_CRL | CERT_ITEM_PUBLIC_KEY;
 }
 
-static int pem_of(const struct buf *raw, bool with_keys, json_t **ret_value, struct err_info *err)
+static int pem_of(const char *source, const struct buf *raw, unsigned wanted, json_t **ret_value,
+                  struct err_info *err)
 {
-    const char *text = raw->data;
-    size_t len = raw->len;
-    int rc = user_text_begin(&text, &len, err);
-    if (rc != RC_OK) {
-        return rc;
+    struct cert_files files = {.wanted = wanted};
+    int rc = cli_read_certificates(&files, source, raw, err);
+    if ((wanted & CERT_ITEM_CRL) == 0) {
+        cert_files_sort_chain(&files);
     }
-    char *blocks = pem_canonical(text);
-    size_t size = strlen(blocks);
-    size_t kept = 0;
-    for (const char *at = blocks, *end; (end = strstr(at, "-----END ")) != NULL; at = end) {
-        end += strcspn(end, "\n");
-        end += *end != '\0';
-        if (strncmp(at, "-----BEGIN ", strlen("-----BEGIN ")) == 0 &&
-            is_wanted_block(at, with_keys)) {
-            memmove(blocks + kept, at, (size_t)(end - at));
-            kept += (size_t)(end - at);
-        }
+    if (rc == RC_OK && wanted == CERT_ITEM_PRIVATE_KEY && files.count == 0) {
+        rc = err_set(err, RC_INVALID, "has no private key");
+    } else if (rc == RC_OK && wanted == CERT_ITEM_PRIVATE_KEY) {
+        char *text = cert_files_pem(&files, wanted);
+        *ret_value = json_stringn(text, strlen(text) - 1); /* no secret has a final line end */
+        cert_files_free_text(text);
+    } else if (rc == RC_OK && cert_files_count(&files, CERT_ITEM_PRIVATE_KEY) == files.count) {
+        rc = err_set(err, RC_INVALID, "has no %s in PEM, DER, PKCS #7 or PKCS #12",
+                     wanted == CERT_ITEM_CRL ? "CRL" : "certificate or public key");
+    } else if (rc == RC_OK) {
+        *ret_value = cli_pem_value(&files, wanted);
     }
-    *ret_value = kept > 0 ? json_stringn(blocks, kept) : NULL;
-    mem_wipe(blocks, size);
-    mem_free(blocks);
-    return *ret_value != NULL
-               ? RC_OK
-               : err_set(err, RC_INVALID, "has no certificate, CRL or public key in PEM form");
+    cert_files_deinit(&files);
+    return rc;
 }
 
 /* ---- sources ---- */
@@ -116,7 +112,7 @@ static int read_source_file(const char *path, struct buf *out, struct err_info *
     return error == 0 ? RC_OK : err_set(err, RC_NOT_FOUND, "cannot be read: %s", strerror(error));
 }
 
-static int load_value(const char *source, bool is_file, enum field_content content, bool with_keys,
+static int load_value(const char *source, bool is_file, enum field_content content, unsigned wanted,
                       json_t **ret_value, struct err_info *err)
 {
     struct buf raw;
@@ -130,7 +126,7 @@ static int load_value(const char *source, bool is_file, enum field_content conte
     } else if (rc == RC_OK && content == CONTENT_NETWORKS) {
         rc = block_list_parse(raw.data, raw.len, ret_value, err);
     } else if (rc == RC_OK) {
-        rc = content == CONTENT_PUBLIC_PEM ? pem_of(&raw, with_keys, ret_value, err)
+        rc = wanted != 0 ? pem_of(source, &raw, wanted, ret_value, err)
                                            : secret_of(&raw, ret_value, err);
     }
     buf_deinit(&raw);
@@ -162,14 +158,14 @@ static char *source_of(const struct reference_walk *walk, const json_t *referenc
 
 /* Returns a borrowed value, or NULL after printing the error. Each source is read once. */
 static json_t *find_value(struct reference_walk *walk, const char *source, bool is_file,
-                          enum field_content content, bool with_keys)
+                          enum field_content content, unsigned wanted)
 {
     struct cli *cli = walk->cli;
     const char *noun = is_file ? "file" : "environment variable";
-    char *key = mem_printf("%d %d %d %s", is_file, (int)content, with_keys, source);
+    char *key = mem_printf("%d %d %u %s", is_file, (int)content, wanted, source);
     json_t *value = json_object_get(cli->referenced, key);
     struct err_info err = {0};
-    if (value == NULL && load_value(source, is_file, content, with_keys, &value, &err) == RC_OK) {
+    if (value == NULL && load_value(source, is_file, content, wanted, &value, &err) == RC_OK) {
         (void)json_object_set_new_nocheck(cli->referenced, key, value);
         fprintf(cli->err, "note: %s: %s: read the %s %s\n", walk->place, walk->where.path, noun,
                 source);
@@ -202,10 +198,9 @@ static json_t *resolve(struct reference_walk *walk, const ProtobufCFieldDescript
         value = json_string(text);
         mem_free(text);
     } else if (!skips || content != CONTENT_PRIVATE_KEY) {
-        /* A node moves the private key out of a chain. */
         value = json_incref(find_value(walk, source,
                                        json_object_get(reference, REFERENCE_FROM_FILE) != NULL,
-                                       content, !skips && strcmp(field->name, "chain") == 0));
+                                       content, kinds_of(field, content, skips)));
     }
     mem_free(source);
     return value != NULL ? value : json_null();

@@ -36,6 +36,8 @@ operations:
   POST /v1/diff:
     {id: diff, tag: Manifests, request: {application/json: Manifest, application/yaml: Manifest}, response: ApplyResult,
      conditional: true, errors: [415]}
+  POST /v1/certificate-files:
+    {id: convertCertificateFiles, tag: Manifests, request: CertificateFiles, response: CertificatePem}
   GET /v1/export: {id: exportObjects, tag: Manifests, response: {application/json: Export, application/yaml: Object}}
   GET /v1/watch: {id: watch, tag: Changes, response: {application/x-ndjson: WatchEvent}, errors: [410]}
   GET /v1/history: {id: getHistory, tag: Changes, response: History}
@@ -734,6 +736,20 @@ schemas:
     type: object
     properties:
       revoke: {type: boolean, description: Invalidates all existing session tickets.}
+  CertificateFiles:
+    type: object
+    required: [files]
+    properties:
+      files: {type: array, items: {type: string},
+        description: "1 to 32 files in base64. Each may be PEM, DER, PKCS #7 or PKCS #12."}
+      password: {type: string, description: The password of an encrypted key or archive.}
+  CertificatePem:
+    type: object
+    required: [chain, key, commonName]
+    properties:
+      chain: {type: string, description: "The certificates of the files, with the leaf first. Empty if they have none."}
+      key: {type: string, description: "The private key of the files, decrypted. Empty if they have none."}
+      commonName: {type: string, description: The common name of the leaf.}
   PurgeRequest:
     description: At most 1,024 URLs, prefixes and tags, or all. host narrows tags and all.
     type: object

@@ -23,6 +23,8 @@ const struct route routes[] = {
     {"POST", "/v1/diff", handle_diff,
      "prune adopt force selector namespace checkVersions strict accept pretty",
      "Show what an apply would change, except in secrets", ACCESS_VIEWER, true},
+    {"POST", "/v1/certificate-files", handle_certificate_files, "pretty",
+     "Convert a CA's files into a chain and a key as PEM, without storing them", ACCESS_EDITOR, true},
     {"GET", "/v1/export", handle_export, "format namespace pretty",
      "Export all objects as a manifest", ACCESS_VIEWER, true},
     {"GET", "/v1/watch", handle_watch, "since kind namespace",

@@ -101,6 +101,8 @@ void handle_unban(struct call *call);
 void handle_problems(struct call *call);  /* h_problems.c */
 void handle_incidents(struct call *call); /* h_incidents.c */
 void handle_alerts_test(struct call *call);
+void handle_certificate_files(struct call *call); /* h_certificate_files.c */
+
 void handle_purge(struct call *call); /* h_purge.c */
 void handle_web(struct call *call);   /* h_web.c */
 

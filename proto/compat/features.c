@@ -10,6 +10,7 @@
 #include "proto/codec/scalar.h"
 #include "proto/fault.h"
 #include "proto/route_policy.h"
+#include "proto/validate/validate.h"
 
 #include <fnmatch.h>
 #include <stdio.h>
@@ -53,6 +54,7 @@ static const struct feature {
     size_t after; /* if the path ends at a list: the number of elements that older nodes accept */
     const char
         *with; /* the path of a message or a true boolean that must be set as well, or NULL */
+    size_t bytes; /* if not 0: the longest string that older nodes accept */
 } features[] = {
 #include "proto/fields.inc"
     {"0.2.0", "Backend", "healthCheck.host", "*_*"},
@@ -163,6 +165,9 @@ static const struct feature {
     {"0.5.0", "Route", "cors.allowOrigins", "null"},
     {"0.5.0", "Route", "cors.allowOrigins", "[!h]*:*"}, /* these two: schemes other than HTTP */
     {"0.5.0", "Route", "cors.allowOrigins", "h[!t]*"},
+    {"0.6.0", "Route", "tls.clientAuth.crl", NULL, .bytes = PEM_MAX_BYTES},
+    {"0.6.0", "Settings", "tls.clientAuth.crl", NULL, .bytes = PEM_MAX_BYTES},
+    {"0.6.0", "TcpRoute", "tls.clientAuth.crl", NULL, .bytes = PEM_MAX_BYTES},
 };
 
 bool version_is_older(const char *version, const char *other)
@@ -188,6 +193,9 @@ static const json_t *find_new_use(const json_t *value, const json_t *stored, con
     if (path[0] == '\0') {
         const char *text = json_string_value(value);
         const char *pattern = feature->pattern;
+        if (feature->bytes != 0 && json_string_length(value) <= feature->bytes) {
+            return NULL;
+        }
         return pattern == NULL || (text != NULL && fnmatch(pattern, text, 0) == 0) ? value : NULL;
     }
     char name[JSON_NAME_MAX];
@@ -217,6 +225,8 @@ static void report(const struct feature *feature, const json_t *use,
         (void)snprintf(value, sizeof(value), "\"%.80s\" ", json_string_value(use));
     } else if (feature->after != 0) {
         (void)snprintf(value, sizeof(value), "a list of more than %zu elements ", feature->after);
+    } else if (feature->bytes != 0) {
+        (void)snprintf(value, sizeof(value), "a text of more than %zu bytes ", feature->bytes);
     } else if (feature->with != NULL) {
         (void)snprintf(value, sizeof(value), "together with %s ", feature->with);
     }
@@ -298,7 +308,8 @@ void check_inheriting_feature(const struct member_version *member, struct faults
 
 static void require(const struct feature *feature, const char *text, struct requirement *need)
 {
-    if (feature->pattern != NULL && fnmatch(feature->pattern, text, 0) != 0) {
+    if ((feature->pattern != NULL && fnmatch(feature->pattern, text, 0) != 0) ||
+ (feature->bytes != 0 && strlen(text) <= feature->bytes)) {
         return;
     }
     need->version = need->version != NULL ? need->version : BASELINE;

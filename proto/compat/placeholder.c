@@ -5,6 +5,7 @@
 
 #include "proto/header_secrets.h"
 #include "proto/validate/route_tls.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -77,24 +78,36 @@ static void close_http(struct placeholder *self, Skein__RouteSpec *spec, bool ha
     spec->respond = &self->respond;
 }
 
-/* Other routes of the host inherit the handshake, so it must accept no further certificate. */
-static void restrict_handshake(struct placeholder *self, Skein__RouteSpec *spec)
+/* An older node refuses such a list, and a row has no room for a second copy. */
+static bool has_long_crl(const Skein__ClientAuth *auth)
 {
-    const Skein__ClientAuth *from = spec->tls != NULL ? spec->tls->client_auth : NULL;
-    if (from == NULL) {
-        return;
-    }
+    return auth != NULL && auth->crl != NULL && strlen(auth->crl) > PEM_MAX_BYTES;
+}
+
+/* Returns a copy that accepts no further certificate. */
+static Skein__ClientAuth *restrict_clients(struct placeholder *self, const Skein__ClientAuth *from)
+{
     Skein__ClientAuth *auth = &self->client_auth;
     *auth = *from;
-    if (from->policy == SKEIN__CLIENT_AUTH__POLICY__Unverified) {
+    bool is_unverified = from->policy == SKEIN__CLIENT_AUTH__POLICY__Unverified;
+    if (is_unverified) {
         auth->policy = SKEIN__CLIENT_AUTH__POLICY__Optional;
-    } else if (from->has_verify_depth) {
+    }
+    if ((from->has_verify_depth && !is_unverified) || has_long_crl(from)) {
         auth->ca = unconst(placeholder_unused_ca);
         auth->crl = NULL;
     }
-    self->tls = *spec->tls;
-    self->tls.client_auth = auth;
-    spec->tls = &self->tls;
+    return auth;
+}
+
+/* Other routes of the host inherit the handshake. */
+static void restrict_handshake(struct placeholder *self, Skein__RouteSpec *spec)
+{
+    if (spec->tls != NULL && spec->tls->client_auth != NULL) {
+        self->tls = *spec->tls;
+        self->tls.client_auth = restrict_clients(self, spec->tls->client_auth);
+        spec->tls = &self->tls;
+    }
 }
 
 /* The result is valid, because 0.2 passes the requests of an invalid Route to a wildcard host if
@@ -155,6 +168,21 @@ static Skein__EndpointPolicy *deny_endpoints(struct placeholder *self)
     return &self->endpoint_policy;
 }
 
+static void make_settings(struct placeholder *self, const struct object_message *original)
+{
+    Skein__SettingsSpec *spec = &self->spec.settings;
+    *spec = *(const Skein__SettingsSpec *)(const void *)original->spec;
+    if (header_secrets_exist(&original->base)) {
+        spec->headers = NULL;
+    }
+    if (spec->tls != NULL && has_long_crl(spec->tls->client_auth)) {
+        self->settings_tls = *spec->tls;
+        self->settings_tls.client_auth = restrict_clients(self, spec->tls->client_auth);
+        spec->tls = &self->settings_tls;
+    }
+    spec->endpoint_policy = deny_endpoints(self);
+}
+
 static bool holds_secrets(const struct kind *kind, const struct object_message *object)
 {
     ProtobufCMessage *public_part = kind->without_secrets(&object->base);
@@ -184,11 +212,7 @@ static bool make_spec(struct placeholder *self, const struct kind *kind,
         skein__namespace_spec__init(&self->spec.namespace_);
         self->spec.namespace_.endpoint_policy = deny_endpoints(self);
     } else if (type == &skein__settings__descriptor) {
-        self->spec.settings = *(const Skein__SettingsSpec *)from;
-        if (header_secrets_exist(&original->base)) {
-            self->spec.settings.headers = NULL;
-        }
-        self->spec.settings.endpoint_policy = deny_endpoints(self);
+        make_settings(self, original);
     } else if (type == &skein__token__descriptor) {
         skein__token_spec__init(&self->spec.token);
     } else if (type == &skein__virtual_address__descriptor) {

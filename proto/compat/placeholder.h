@@ -31,6 +31,7 @@ struct placeholder {
     } spec;
     Skein__Target target, *targets;
     Skein__RouteTls tls;
+    Skein__SettingsTls settings_tls;
     Skein__ClientAuth client_auth;
     Skein__FixedResponse respond;
     Skein__RouteAuth auth;

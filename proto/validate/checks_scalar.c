@@ -50,9 +50,11 @@ void check_pem(struct faults *faults, const char *field, const char *text, const
     if (text == NULL) {
         return;
     }
-    if (strlen(text) > PEM_MAX_BYTES) {
-        fault_field(faults, field, "is %zu bytes long; at most %d are accepted", strlen(text),
-                    PEM_MAX_BYTES);
+    /* A list grows with each revocation. The rest of its object must still fit into a row. */
+    size_t max = strcmp(label, "X509 CRL") == 0 ? 3 * PEM_MAX_BYTES : PEM_MAX_BYTES;
+    if (strlen(text) > max) {
+        fault_field(faults, field, "is %zu bytes long; at most %zu are accepted", strlen(text),
+                    max);
         return;
     }
     const char *begin = strstr(text, "-----BEGIN ");

@@ -5,6 +5,7 @@
  */
 #include "admin/cli/commands/commands.h"
 
+#include "admin/cli/certificate_files.h"
 #include "admin/cli/commands/expose_site.h"
 #include "node/auth/password.h"
 #include "node/base/mem.h"
@@ -20,7 +21,6 @@
 enum {
     BACKEND_NAME_MAX = 63,
     NAME_STEM_MAX = 54,
-    PEM_FILE_BYTES_MAX = 1 << 20,
 };
 
 #define OPTIONS_AUTH (OPTION_BASIC_AUTH | OPTION_HTPASSWD)
@@ -499,31 +499,16 @@ int cmd_expose(struct cli *cli)
 
 /* ---- create ---- */
 
-int create_add_pem(struct cli *cli, json_t *spec, const char *field, const char *path)
-{
-    struct buf text;
-    int code = cli_read_file(cli, path, PEM_FILE_BYTES_MAX, &text);
-    if (code == CLI_OK && (strstr(text.data, "-----BEGIN ") == NULL ||
-                           json_object_set_new(spec, field, json_string(text.data)) != 0)) {
-        code = cli_fail(cli, CLI_USAGE,
-                        "%s is not a PEM file; convert DER or PKCS #12 with openssl first", path);
-    }
-    text.wipes = true;
-    buf_deinit(&text);
-    return code;
-}
-
 int cmd_create(struct cli *cli)
 {
     struct args *args = &cli->args;
-    if (args->cert == NULL || args->key == NULL) {
+    if (args->cert == NULL) {
         return cli_fail_usage(cli);
     }
     json_t *pair = json_object();
     json_t *documents = json_array();
     json_t *spec = NULL;
-    int code = create_add_pem(cli, pair, "chain", args->cert);
-    code = code != CLI_OK ? code : create_add_pem(cli, pair, "key", args->key);
+    int code = cli_set_pair(cli, pair);
     /* In every other command, --cert and --key are the credentials of the connection. */
     args->cert = args->client_cert;
     args->key = args->client_key;

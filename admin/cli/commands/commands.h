@@ -93,9 +93,6 @@ char *cli_problem_subject(const json_t *record);
 /* Gets an object to edit and write back, with unchanged texts. *ret_document is NULL if absent. */
 int create_fetch(struct cli *cli, const char *kind, const char *name, json_t **ret_document);
 
-/* Sets a field to the text of a PEM file. */
-int create_add_pem(struct cli *cli, json_t *spec, const char *field, const char *path);
-
 enum expose_scheme { EXPOSE_NO_SCHEME, EXPOSE_HTTP, EXPOSE_HTTPS };
 
 /* Appends the ADDRESS arguments to `endpoints`. All of them have the same scheme. */

@@ -4,6 +4,7 @@
  */
 #include "admin/cli/commands/commands.h"
 
+#include "admin/cli/certificate_files.h"
 #include "node/base/mem.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
@@ -183,7 +184,7 @@ int expose_set_backend_tls(struct cli *cli, enum expose_scheme scheme, json_t *b
     }
     int code = set_verify(cli, tls);
     if (code == CLI_OK && cli->args.endpoint_ca != NULL) {
-        code = create_add_pem(cli, tls, "ca", cli->args.endpoint_ca);
+        code = cli_set_ca(cli, tls, cli->args.endpoint_ca);
     }
     return code != CLI_OK ? code : set_server_name(cli, backend, endpoints);
 }

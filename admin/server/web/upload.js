@@ -1,29 +1,53 @@
-// The form that uploads a certificate. The key goes from its file into the request, and never into the page.
-import { find, objectPath } from "./api.js";
-import { chainOf, keyOf, readBlocks } from "./certificate_files.js";
+// The form that uploads a certificate. The key goes from its file into the requests, and never into the page.
+import { call, find, objectPath } from "./api.js";
 import { at } from "./dom.js";
 import { openForm } from "./editor.js";
 import { fieldError, resetFields, showFieldErrors } from "./form.js";
 import { link } from "./place.js";
 
+const FILES_BYTES_MAX = 256 << 10;
+
 const fieldset = /** @type {HTMLFieldSetElement} */ (at("upload"));
 const inputs = /** @type {HTMLInputElement[]} */ (Array.from(fieldset.querySelectorAll("[name]")));
-const [chainInput, keyInput, namespaceInput, nameInput] = inputs;
+const [chainInput, keyInput, passwordInput, namespaceInput, nameInput] = inputs;
 
 /** @type {[RegExp, string][]} */
-const INPUT_OF_PATH = [[/spec\.chain$/, "chain"], [/spec\.key$/, "key"], [/metadata\.namespace$/, "namespace"], [/metadata\.name$/, "objectName"]];
+const INPUT_OF_PATH = [
+  [/spec\.chain$/, "chain"], [/spec\.key$/, "key"], [/^password$/, "password"], [/metadata\.namespace$/, "namespace"], [/metadata\.name$/, "objectName"]];
 
-/** @type {<T>(path: string, step: () => T | Promise<T>) => Promise<T>} Reports a failure of the step at a field. */
-const forField = (path, step) => Promise.resolve().then(step).catch((error) => Promise.reject(fieldError(path, error.message)));
+/** @type {(file: File) => Promise<string>} */
+async function base64Of(file) {
+  return btoa(Array.from(new Uint8Array(await file.arrayBuffer()), (byte) => String.fromCharCode(byte)).join(""));
+}
 
-/** @type {(input: HTMLInputElement) => Promise<import("./certificate_files.js").Block[][]>} */
-const read = (input) => forField(`spec.${input.name}`, () => Promise.all(Array.from(input.files || [], readBlocks)));
+/**
+ * Has the node convert the files, and reports its errors at their inputs.
+ * @returns {Promise<{chain: string, key: string, commonName: string}>}
+ */
+async function convertFiles() {
+  const chosen = [chainInput, keyInput].flatMap((input) => Array.from(input.files || [], (file) => ({ file, path: `spec.${input.name}` })));
+  if (!chosen.length) throw fieldError("spec.chain", "select the file with the certificate");
+  const files = [];
+  let bytes = 0;
+  for (const { file, path } of chosen) {
+    bytes += file.size;
+    if (bytes > FILES_BYTES_MAX) throw fieldError(path, "the files are larger than 256 KiB");
+    files.push(await base64Of(file).catch(() => Promise.reject(fieldError(path, `the file ${file.name} cannot be read; select it again`))));
+  }
+  return call("POST", "v1/certificate-files", { files, password: passwordInput.value || undefined }).catch((error) => {
+    if (!error.errors.length) throw error;
+    const [{ path, message }, password] = error.errors;
+    const source = chosen.find((_, i) => path === `files[${i}]`);
+    if (!source) throw fieldError("spec.key", message);
+    throw fieldError(password ? password.path : source.path, `the file ${source.file.name} ${message}`);
+  });
+}
 
 /** @returns {Promise<import("./editor.js").Request>} */
 async function request() {
-  const blocks = [...await read(chainInput), ...await read(keyInput)].flat();
-  const { chain, commonName } = await forField("spec.chain", () => chainOf(blocks));
-  const key = await forField("spec.key", () => keyOf(blocks));
+  const { chain, key, commonName } = await convertFiles();
+  if (!chain) throw fieldError("spec.chain", "select the file with the certificate");
+  if (!key) throw fieldError("spec.key", "select the file with the private key");
   const namespace = namespaceInput.value.trim() || "default";
   const name = nameInput.value.trim() || commonName.toLowerCase().replace("*", "wildcard").replace(/[^a-z0-9.]+/g, "-");
   if (!name) throw fieldError("metadata.name", "enter a name, because the certificate has no common name");
@@ -49,6 +73,6 @@ export function uploadCertificate(presets) {
     state: () => JSON.stringify(inputs.map(({ value }) => value)),
     request,
     showErrors: (errors) => showFieldErrors(inputs, INPUT_OF_PATH, errors),
-    forget: () => { chainInput.value = keyInput.value = ""; },
+    forget: () => { chainInput.value = keyInput.value = passwordInput.value = ""; },
   });
 }

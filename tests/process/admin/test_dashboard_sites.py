@@ -20,8 +20,9 @@ def openssl(*words):
     return subprocess.run(["openssl", *words], check=True, capture_output=True).stdout
 
 
-def upload(page, folder, button="#upload-open", **fields):
+def upload(page, folder, button="#upload-open", password="", **fields):
     page.click(button)
+    page.run(f"document.getElementById('upload-password').value = {password!r}")
     for name, contents in fields.items():
         files = [folder / f"<img>{name}{i}" for i in range(len(contents))]
         for file, content in zip(files, contents):
@@ -31,7 +32,7 @@ def upload(page, folder, button="#upload-open", **fields):
     page.click("#editor-review")
 
 
-@pytest.mark.parametrize("form", ["pem", "combined", "utf16", "der", "pkcs7"])
+@pytest.mark.parametrize("form", ["pem", "combined", "utf16", "der", "pkcs7", "pkcs12"])
 def test_upload_takes_files_as_they_were_saved(cluster, page, tmp_path, form):
     pki = Pki(tmp_path)
     leaf = pki.leaf(f"{form}.test", kind="rsa" if form == "pkcs7" else "ec")
@@ -45,6 +46,8 @@ def test_upload_takes_files_as_they_were_saved(cluster, page, tmp_path, form):
                 "key": [openssl("pkey", "-in", leaf.key, "-outform", "der")]},
         "pkcs7": {"chain": [openssl("crl2pkcs7", "-nocrl", "-certfile", pki.authority().cert, "-certfile", leaf.cert)],
                   "key": [openssl("pkey", "-in", leaf.key, "-traditional")]},
+        "pkcs12": {"chain": [openssl("pkcs12", "-export", "-in", leaf.cert, "-inkey", leaf.key, "-certfile",
+                                     pki.authority().cert, "-passout", "pass:sesame")], "password": "sesame"},
     }[form]
 
     def assert_key_is_hidden():
@@ -59,7 +62,7 @@ def test_upload_takes_files_as_they_were_saved(cluster, page, tmp_path, form):
     confirm(page)
     page.wait_text("#definition", "BEGIN CERTIFICATE")
     assert_key_is_hidden()
-    assert page.run("[...document.querySelectorAll('[type=file]')].every(e => !e.files.length)")
+    assert page.run("[...document.querySelectorAll('[type=file], #upload-password')].every(e => !e.value)")
     assert cluster[0].api.get("certificates", f"{form}.test")["spec"]["chain"] == (cert + ca).decode()
 
 
@@ -71,11 +74,14 @@ def test_a_renewal_names_what_is_wrong_with_its_files(cluster, page, tmp_path):
     page.open(f"{cluster[0].url}/#kind=certificates&open=default/renewed")
     for content, text in (
             (Path(old.key).read_bytes(), "does not belong"), (key[:100], "incomplete"), (b"", "has no certificate"),
-            (cert, "file with the private key"), (b"x" * (2 << 20), "1 MiB"),
-            (openssl("pkey", "-in", new.key, "-aes128", "-passout", "pass:word"), "passphrase"),
-            (openssl("pkcs12", "-export", "-in", new.cert, "-inkey", new.key, "-passout", "pass:"), "openssl pkcs12")):
+            (cert, "file with the private key"), (b"x" * (2 << 20), "256 KiB")):
         upload(page, tmp_path, "#renew", chain=[cert], key=[content])
         page.wait_text("#upload-key-error", text)
+        discard(page)
+    encrypted = openssl("pkey", "-in", new.key, "-aes128", "-passout", "pass:word")
+    for password, text in (("", "needs a password"), ("other", "with this password")):
+        upload(page, tmp_path, "#renew", password, chain=[cert], key=[encrypted])
+        page.wait_text("#upload-password-error", text)
         discard(page)
     upload(page, tmp_path, "#renew", chain=[cert], key=[key])
     assert "PRIVATE KEY" not in page.wait_text("#editor-result", "will be changed")

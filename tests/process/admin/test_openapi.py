@@ -1,5 +1,6 @@
 """Every operation of the admin API succeeds on real nodes and matches /openapi.json."""
 
+import base64
 import contextlib
 import http.client
 import json
@@ -19,6 +20,7 @@ from support.ports import free_port
 from support.showcase import HOST, showcase
 from support.size import sized
 from support.wait import until
+from support.x509 import issue
 
 ALONE = ["--node.joinWait", "100ms"]
 DAYS_91 = {"SKEIN_TEST_CLOCK_OFFSET_MS": str(91 * 24 * 3600 * 1000)}
@@ -143,6 +145,7 @@ def node_operations(call):
     endpoint = f"{endpoints}/{quote(call('GET', endpoints)['items'][0]['metadata']['name'], safe='')}"
     call("POST", f"{endpoint}/undrain")
     call("POST", f"{endpoint}/drain", {"force": True})
+    call("POST", "/v1/certificate-files", {"files": [base64.b64encode(issue("ca").pem.encode()).decode()]})
     call("POST", "/v1/tickets/rotate", {"revoke": True})
     assert call("POST", "/v1/purge?ack=all&namespace=default", {"urls": ["nowhere.test/a"], "soft": True})["warnings"]
     call("POST", "/v1/bans?ack=all", {"addresses": ["192.0.2.7", "192.0.2.8"], "duration": "1m", "reason": "test"})

@@ -142,7 +142,7 @@ def test_certificate_is_served_and_renewed(dev, make_origin, tmp_path):
 
     (tmp_path / "der").write_bytes(b"\x30\x82\x01\x00")
     (tmp_path / "large").write_bytes(b"x" * (2 ** 20 + 1))
-    assert "not a PEM file" in create(tmp_path / "der", first.key).stderr
+    assert "damaged or incomplete" in create(tmp_path / "der", first.key).stderr
     assert "1048576 bytes" in create(tmp_path / "large", first.key).stderr
     assert create(first.cert, renewed.key).returncode == 1
     assert Path(first.key).read_text().split("\n")[1] not in ok(create(first.cert, first.key, "--dry-run"))
