@@ -185,7 +185,8 @@ static const struct option_row {
     {OPTION_HTPASSWD, 0, "--htpasswd", "FILE", AT(htpasswd),
      "Require a user of this htpasswd file, or of standard input for `-`."},
     {OPTION_PASSWORD_FILE, 0, "--password-file", "FILE", AT(password_file),
-     "Read the password of an encrypted key or archive from this file, or from standard input for `-`. Default: `SKEIN_CERT_PASSWORD`, then the terminal."},
+     "Read the password of an encrypted key or archive from this file, or from standard input for "
+     "`-`. Default: `SKEIN_CERT_PASSWORD`, then the terminal."},
     {OPTION_ADVERTISE, 0, "--advertise", "ADDRESS", AT(advertise),
      "IP address, with an optional port, at which peers reach this node. With `:PORT` or by "
      "default, the address is detected: once with `--start`, and otherwise at each start."},

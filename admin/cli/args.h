@@ -133,8 +133,8 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_RESPONSE_STATUS   OPTION_BIT(99)
 
 #define OPTION_PASSWORD_FILE OPTION_BIT(120)
-#define OPTION_NEXT OPTION_BIT(121)
-#define OPTION_REQUEST OPTION_BIT(122)
+#define OPTION_NEXT          OPTION_BIT(121)
+#define OPTION_REQUEST       OPTION_BIT(122)
 
 #define OPTION_SHARED           OPTION_BIT(123)
 #define OPTION_START            OPTION_BIT(124)

@@ -109,7 +109,8 @@ int cli_set_pair(struct cli *cli, json_t *spec)
     bool has_key_file = args->key != NULL && strcmp(args->key, args->cert) != 0;
     struct cert_files files = {.wanted = CERT_ITEM_CERTIFICATE};
     struct buf password = {0};
-    int code = args->password_file != NULL ? read_password(cli, &password, &files.password) : CLI_OK;
+    int code =
+        args->password_file != NULL ? read_password(cli, &password, &files.password) : CLI_OK;
     if (!has_key_file) {
         files.wanted |= CERT_ITEM_PRIVATE_KEY;
     }
@@ -125,8 +126,8 @@ int cli_set_pair(struct cli *cli, json_t *spec)
     if (code == CLI_OK && keys == files.count) {
         code = cli_fail(cli, CLI_USAGE, "%s has no certificate", args->cert);
     } else if (code == CLI_OK && keys == 0) {
-        code = cli_fail(cli, CLI_USAGE, "%s has no private key; name its file with --key",
-                        args->cert);
+        code =
+            cli_fail(cli, CLI_USAGE, "%s has no private key; name its file with --key", args->cert);
     } else if (code == CLI_OK && keys > 1) {
         code = cli_fail(cli, CLI_USAGE, "%s has several private keys",
                         has_key_file ? args->key : args->cert);

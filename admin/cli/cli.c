@@ -49,8 +49,9 @@ const struct command commands[] = {
      "--acme`"},
     {"create", HELP_SECURITY, "certificate NAME --cert FILE [--key FILE]",
      "Create a Certificate from the files of a CA.",
-     OPTIONS_CREATE | OPTION_CERT | OPTION_KEY | OPTION_CLIENT_CERT | OPTION_CLIENT_KEY | OPTION_PASSWORD_FILE, 2, 2,
-     cmd_create, "A file may be PEM, DER, PKCS #7 or PKCS #12, and hold up to 1 MiB."},
+     OPTIONS_CREATE | OPTION_CERT | OPTION_KEY | OPTION_CLIENT_CERT | OPTION_CLIENT_KEY |
+         OPTION_PASSWORD_FILE,
+     2, 2, cmd_create, "A file may be PEM, DER, PKCS #7 or PKCS #12, and hold up to 1 MiB."},
     {"get", HELP_CORE, "KIND[,KIND...] [NAME...]", "List objects, or show the named ones.",
      OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_SELECTOR | OPTION_TROUBLED,
      0, ARGS_WORDS_MAX, cmd_get,

@@ -25,7 +25,8 @@ static const struct special_option {
     {"expose", OPTION_TIMEOUT, "--timeout SPAN",
      "How long to wait for the certificate. Default: `5m`."},
     {"create", OPTION_CERT, "--cert FILE", "The certificate and its intermediates, in any order."},
-    {"create", OPTION_KEY, "--key FILE", "Its private key. Default: the one in the file of `--cert`."},
+    {"create", OPTION_KEY, "--key FILE",
+     "Its private key. Default: the one in the file of `--cert`."},
     {"create", OPTION_FORCE, "--force",
      "Replace an existing Certificate, for example with its renewal."},
     {"get", OPTION_OUTPUT, "-o, --output FORM",
@@ -159,7 +160,9 @@ static void put_environment(struct reference *doc)
                    "` or, if that is absent, your `skeind --dev` node.");
     reference_item(doc, "SKEIN_TOKEN", "The default for `--token`.");
     reference_item(doc, "SKEIN_CA", "The default for `--ca`.");
-    reference_item(doc, "SKEIN_CERT_PASSWORD", "The password of an encrypted key or PKCS #12 archive, for `create` and `fromFile`.");
+    reference_item(
+        doc, "SKEIN_CERT_PASSWORD",
+        "The password of an encrypted key or PKCS #12 archive, for `create` and `fromFile`.");
     reference_item(doc, "SKEIN_CONTEXT", "The default for `--context`.");
     reference_item(doc, "SKEIN_CONTEXT_FILE",
                    "The file of saved contexts. Default: `skein/contexts.yaml` in "

@@ -127,7 +127,7 @@ static int load_value(const char *source, bool is_file, enum field_content conte
         rc = block_list_parse(raw.data, raw.len, ret_value, err);
     } else if (rc == RC_OK) {
         rc = wanted != 0 ? pem_of(source, &raw, wanted, ret_value, err)
-                                           : secret_of(&raw, ret_value, err);
+                         : secret_of(&raw, ret_value, err);
     }
     buf_deinit(&raw);
     return rc;

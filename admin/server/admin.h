@@ -22,6 +22,7 @@
 struct admin;
 struct ban_request;
 struct cidr;
+struct policy_set;
 struct purge_request;
 
 /* A key of session tickets, without what is secret. Times are wall clock. */
@@ -105,6 +106,9 @@ struct admin_ops {
     /* Optional: a new, sorted array of ids that includes all unadmitted objects, or NULL. */
     json_t *(*unadmitted)(void *ctx, const struct kind *kind);
 
+    /* The Policies of a namespace or of an id's namespace, as valid as `find`'s result. Optional.
+     */
+    const struct policy_set *(*policies)(void *ctx, const char *id);
     /* For list/summary_cache.h, and optional. A time precedes all later changes. */
     uint64_t (*status_time)(void *ctx, bool begins_scan);
     void (*status_inputs)(void *ctx, const struct object *object, struct admin_status_inputs *ret);

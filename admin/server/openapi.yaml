@@ -260,7 +260,7 @@ parameters:
     description: How long to wait for other nodes, up to 20s.
     schema: {type: string}
   host:
-    description: The host name to tail.
+    description: The host name to tail. In a list of Policies, the host that they must concern.
     schema: {type: string}
   session:
     description: The session of the previous response.

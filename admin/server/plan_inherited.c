@@ -7,16 +7,18 @@
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
 #include "proto/field_path.h"
-#include "proto/route_policy.h"
+#include "proto/policy_set.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/validate.h"
 
 #include <string.h>
 
+enum { SELECTED_MAX = 2 * NAMESPACE_POLICIES_MAX };
+
 /* The Policies of one namespace after the write. */
 struct planned_policies {
     UT_hash_handle hh;
-    struct policy_list list;
+    struct policy_set set;
     char prefix[]; /* "NAMESPACE/" */
 };
 
@@ -28,26 +30,17 @@ static bool is_in_namespace(const struct planned_policies *policies, const char 
 static void put_policy(struct planned_policies *policies, const char *id,
                        const struct object_message *message)
 {
-    /* A write with more fails at the limit anyway. */
-    if (message == NULL || policies->list.count < 2 * (size_t)NAMESPACE_POLICIES_MAX) {
-        policy_list_put(&policies->list, id,
-                        message != NULL ? route_policy_new(id, message, NULL) : NULL);
-    }
+    policy_set_put(&policies->set, id,
+                   message != NULL ? route_policy_new(id, message, NULL) : NULL);
 }
 
-static bool add_stored_policy(void *policies, const struct object *object)
+static const struct policy_set *policies_after(const struct view *view,
+                                               const struct plan_requests *requests, const char *id,
+                                               struct plan *plan)
 {
-    bool belongs = is_in_namespace(policies, object->id);
-    if (belongs) {
-        put_policy(policies, object->id, object->message);
-    }
-    return belongs;
-}
-
-static const struct policy_list *policies_after(const struct view *view,
-                                                const struct plan_requests *requests,
-                                                const char *id, struct plan *plan)
-{
+    static const struct policy_set none;
+    const struct policy_set *stored =
+        view->ops->policies != NULL ? view->ops->policies(view->ctx, id) : &none;
     size_t len = strcspn(id, "/") + 1;
     struct planned_policies *policies = NULL;
     HASH_FIND(hh, plan->policies, id, (unsigned)len, policies);
@@ -55,8 +48,8 @@ static const struct policy_list *policies_after(const struct view *view,
         const struct kind *kind = kind_by_name("Policy");
         policies = mem_new(sizeof(*policies) + len + 1);
         memcpy(policies->prefix, id, len);
+        policies->set = policy_set_over(stored);
         HASH_ADD_KEYPTR(hh, plan->policies, policies->prefix, (unsigned)len, policies);
-        view_each(view, kind, policies->prefix, add_stored_policy, policies);
         for (size_t i = 0; i < requests->count; i++) {
             const struct plan_request *request = &requests->items[i];
             if (request->kind == kind && is_in_namespace(policies, request->id)) {
@@ -64,12 +57,13 @@ static const struct policy_list *policies_after(const struct view *view,
             }
         }
     }
-    return &policies->list;
+    policies->set.base = stored; /* a plan can take several turns */
+    return &policies->set;
 }
 
 static void free_policies(struct planned_policies *policies)
 {
-    policy_list_deinit(&policies->list);
+    policy_set_deinit(&policies->set);
     mem_free(policies);
 }
 
@@ -203,8 +197,12 @@ json_t *plan_check_inherited(const struct view *view, const struct plan_requests
     }
     struct effective_route *route = NULL;
     if (request->kind->descriptor == &skein__route__descriptor) {
-        struct policy_list selected =
-            policy_list_select(policies_after(view, requests, request->id, plan), request->message);
+        const struct policy_set *policies = policies_after(view, requests, request->id, plan);
+        if (policies->general_count > SELECTED_MAX ||
+            policy_set_count_named(policies, request->message, SELECTED_MAX) > SELECTED_MAX) {
+            return NULL; /* the node checks the limits, and then the effective Route */
+        }
+        struct policy_list selected = policy_set_select(policies, request->message, SELECTED_MAX);
         route = effective_route_new(request->message, &selected, NULL);
         policy_list_deinit(&selected);
     }

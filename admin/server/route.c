@@ -12,7 +12,7 @@
 
 #define WRITE_PARAMS "ack wait ackTimeout dryRun strict accept pretty"
 #define GUARD_PARAMS "guard allowRefusals undoProtection " WRITE_PARAMS
-#define LIST_PARAMS  "selector search backend sort troubled unadmitted limit continue pretty"
+#define LIST_PARAMS  "selector search backend host sort troubled unadmitted limit continue pretty"
 
 const struct route routes[] = {
     {"GET", "/v1", handle_index, "pretty", "List the API's operations and kinds", ACCESS_VIEWER,
@@ -24,7 +24,8 @@ const struct route routes[] = {
      "prune adopt force selector namespace checkVersions strict accept pretty",
      "Show what an apply would change, except in secrets", ACCESS_VIEWER, true},
     {"POST", "/v1/certificate-files", handle_certificate_files, "pretty",
-     "Convert a CA's files into a chain and a key as PEM, without storing them", ACCESS_EDITOR, true},
+     "Convert a CA's files into a chain and a key as PEM, without storing them", ACCESS_EDITOR,
+     true},
     {"GET", "/v1/export", handle_export, "format namespace pretty",
      "Export all objects as a manifest", ACCESS_VIEWER, true},
     {"GET", "/v1/watch", handle_watch, "since kind namespace",

@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "node/control/bans/bans.h"
 #include "node/control/cluster/change_marks.h"
+#include "node/control/cluster/policy_table.h"
 #include "node/control/compile/cert_checks.h"
 #include "node/control/conflicts/quarantine.h"
 #include "node/control/explain/explain.h"
@@ -217,6 +218,12 @@ static void op_status_inputs(void *ctx, const struct object *object,
     const struct object *served =
         objects_find(((struct node *)ctx)->control.objects, object->kind, object->id);
     status_inputs(&sources, served != NULL ? served : object, ret_inputs);
+}
+
+static const struct policy_set *op_policies(void *ctx, const char *id)
+{
+    const struct node *node = ctx;
+    return policy_table_of_namespace(objects_policies(node->control.objects), id);
 }
 
 static json_t *op_unadmitted(void *ctx, const struct kind *kind)
@@ -479,6 +486,7 @@ const struct admin_ops node_admin_ops = {
     .count = op_count,
     .namespaces = op_namespaces,
     .quota = quotas_show,
+    .policies = op_policies,
     .status_time = op_status_time,
     .unadmitted = op_unadmitted,
     .status_inputs = op_status_inputs,

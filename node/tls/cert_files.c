@@ -219,8 +219,9 @@ static int add_traditional_key(struct cert_files *files, const uint8_t *der, siz
         }
     }
     sk_ASN1_TYPE_pop_free(fields, ASN1_TYPE_free);
-    return label != NULL ? add_bytes(files, CERT_ITEM_PRIVATE_KEY, label, der, (size_t)(at - der), err)
-                         : RC_NOT_FOUND;
+    return label != NULL
+               ? add_bytes(files, CERT_ITEM_PRIVATE_KEY, label, der, (size_t)(at - der), err)
+               : RC_NOT_FOUND;
 }
 
 /* Adds one value. RC_NOT_FOUND: it has none of the known types. */
@@ -308,9 +309,9 @@ static int add_block(struct cert_files *files, const char *label, char *header, 
         return add_bytes(files, CERT_ITEM_PUBLIC_KEY, PEM_STRING_RSA_PUBLIC, der, (size_t)len, err);
     }
     static const char *const labels[] = {
-        PEM_STRING_X509,   PEM_STRING_X509_OLD, PEM_STRING_X509_CRL,     "CRL",
-        PEM_STRING_PKCS7,  PEM_STRING_CMS,      PEM_STRING_PKCS7_SIGNED, "PKCS12",
-        PEM_STRING_PUBLIC, PEM_STRING_PKCS8INF, PEM_STRING_PKCS8,        PEM_STRING_RSA,
+        PEM_STRING_X509,        PEM_STRING_X509_OLD, PEM_STRING_X509_CRL,     "CRL",
+        PEM_STRING_PKCS7,       PEM_STRING_CMS,      PEM_STRING_PKCS7_SIGNED, "PKCS12",
+        PEM_STRING_PUBLIC,      PEM_STRING_PKCS8INF, PEM_STRING_PKCS8,        PEM_STRING_RSA,
         PEM_STRING_ECPRIVATEKEY};
     bool is_known = false;
     for (size_t i = 0; i < ARRAY_LEN(labels); i++) {

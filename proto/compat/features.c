@@ -53,7 +53,7 @@ static const struct feature {
     const char *ignorable; /* fnmatch pattern for the values that older nodes may ignore */
     size_t after; /* if the path ends at a list: the number of elements that older nodes accept */
     const char
-        *with; /* the path of a message or a true boolean that must be set as well, or NULL */
+        *with;    /* the path of a message or a true boolean that must be set as well, or NULL */
     size_t bytes; /* if not 0: the longest string that older nodes accept */
 } features[] = {
 #include "proto/fields.inc"
@@ -309,7 +309,7 @@ void check_inheriting_feature(const struct member_version *member, struct faults
 static void require(const struct feature *feature, const char *text, struct requirement *need)
 {
     if ((feature->pattern != NULL && fnmatch(feature->pattern, text, 0) != 0) ||
- (feature->bytes != 0 && strlen(text) <= feature->bytes)) {
+        (feature->bytes != 0 && strlen(text) <= feature->bytes)) {
         return;
     }
     need->version = need->version != NULL ? need->version : BASELINE;

@@ -71,22 +71,25 @@ static bool has_tls(const json_t *spec)
 
 /* ---- reading ---- */
 
-static int fetch_list(struct cli *cli, const char *kind, const char *search, json_t *items)
+static int fetch_list(struct cli *cli, const struct site_policy *site, const char *kind,
+                      const char *parameter, const char *value, json_t *items)
 {
     json_t *page = NULL;
     int code = CLI_OK;
     do {
         struct buf url = cli_list_path(kind_by_name(kind), cli_namespace(cli));
-        bool is_missing = false; /* an older node has no Policies */
-        if (search[0] != '\0') {
-            cli_put_parameter(&url, "search", search);
+        if (value[0] != '\0') {
+            cli_put_parameter(&url, parameter, value);
+        }
+        if (site->has_many_policies) {
+            cli_put_parameter(&url, "sort", "name"); /* the node then searches its summaries */
         }
         if (page != NULL) {
             cli_put_parameter(&url, "continue", text_at(page, "continue"));
         }
         json_decref(page);
         page = NULL;
-        code = cli_get_verbatim(cli, url.data, &page, &is_missing);
+        code = cli_get_verbatim(cli, url.data, &page, NULL);
         (void)json_array_extend(items, json_object_get(page, "items"));
         buf_deinit(&url);
     } while (code == CLI_OK && !text_at_is(page, "continue", ""));
@@ -104,6 +107,73 @@ static void keep(struct site_policy *site, json_t *table, json_t *document)
     }
 }
 
+static void keep_policies(struct site_policy *site, const json_t *items)
+{
+    for (size_t i = 0; i < json_array_size(items); i++) {
+        keep(site, site->policies, json_array_get(items, i));
+    }
+}
+
+/* A node that cannot select Policies by host has no more than one such page. */
+static int read_few_policies(struct cli *cli, struct site_policy *site)
+{
+    json_t *page = NULL;
+    bool is_missing = false; /* an older node has no Policies */
+    struct buf url = cli_list_path(kind_by_name("Policy"), cli_namespace(cli));
+    (void)buf_printf(&url, "?limit=%d", 2 * NAMESPACE_POLICIES_MAX);
+    int code = cli_get_verbatim(cli, url.data, &page, &is_missing);
+    site->has_many_policies = !text_at_is(page, "continue", "");
+    if (!site->has_many_policies) {
+        keep_policies(site, json_object_get(page, "items"));
+    }
+    json_decref(page);
+    buf_deinit(&url);
+    return code;
+}
+
+static int read_policies_of(struct cli *cli, struct site_policy *site, const char *host)
+{
+    if (!site->has_many_policies || host[0] == '\0') {
+        return CLI_OK;
+    }
+    json_t *items = json_array();
+    int code = fetch_list(cli, site, "Policy", "host", host, items);
+    keep_policies(site, items);
+    json_decref(items);
+    return code;
+}
+
+static int read_named_policy(struct cli *cli, struct site_policy *site, const char *name)
+{
+    json_t *policy = NULL;
+    int code = site->has_many_policies && json_object_get(site->policies, name) == NULL
+                   ? create_fetch(cli, "Policy", name, &policy)
+                   : CLI_OK;
+    if (policy != NULL) {
+        keep(site, site->policies, policy);
+    }
+    json_decref(policy);
+    return code;
+}
+
+static const char *name_of_id(const char *id)
+{
+    const char *slash = strchr(id, '/');
+    return slash != NULL ? slash + 1 : id;
+}
+
+/* Also reads the Policies that the Route gets through its other hosts. */
+static int keep_route(struct cli *cli, struct site_policy *site, json_t *route)
+{
+    const json_t *ids = value_at(route, "status.policies");
+    int code = CLI_OK;
+    keep(site, site->routes, route);
+    for (size_t i = 0; code == CLI_OK && i < json_array_size(ids); i++) {
+        code = read_named_policy(cli, site, name_of_id(text_of(json_array_get(ids, i))));
+    }
+    return code;
+}
+
 static const json_t *stored_form(const struct site_policy *site, const json_t *document)
 {
     return json_object_get(json_object_get(site->stored, text_at(document, "kind")),
@@ -114,12 +184,12 @@ static int read_routes(struct cli *cli, struct site_policy *site, const char *ho
 {
     bool may_widen = site->policy != NULL || (cli->args.given & (OPTION_FORCE | OPTION_DRY_RUN));
     json_t *items = json_array();
-    int code = fetch_list(cli, "Route", host + strspn(host, "*"), items);
+    int code = fetch_list(cli, site, "Route", "search", host + strspn(host, "*"), items);
     for (size_t i = 0; code == CLI_OK && i < json_array_size(items); i++) {
         json_t *route = json_array_get(items, i);
         if (text_at_is(route, "spec.host", host) ||
             list_has(value_at(route, "spec.aliases"), host)) {
-            keep(site, site->routes, route);
+            code = keep_route(cli, site, route);
         } else if (!may_widen && pattern_covers(host, text_at(route, "spec.host"))) {
             code = cli_fail(cli, CLI_REFUSED,
                             "the Policy of %s would also apply to other hosts, such as that of "
@@ -233,8 +303,7 @@ static bool would_inherit(const struct site_policy *site, const json_t *route, c
     const json_t *ids = value_at(route, "status.policies");
     for (size_t i = 0; i < json_array_size(ids); i++) {
         const char *id = text_of(json_array_get(ids, i));
-        const char *slash = strchr(id, '/');
-        const json_t *policy = json_object_get(site->policies, slash != NULL ? slash + 1 : id);
+        const json_t *policy = json_object_get(site->policies, name_of_id(id));
         if (policy != site->policy && value_at(value_at(policy, "spec.route"), field) != NULL) {
             return false;
         }
@@ -336,11 +405,18 @@ static int claim_hosts(struct cli *cli, struct site_policy *site, const char *ho
                        const char *name)
 {
     const char *main_host = text_at(site->main, "spec.host");
+    const json_t *aliases = value_at(site->main, "spec.aliases");
+    int code = read_named_policy(cli, site, name);
+    for (size_t i = 0; code == CLI_OK && i <= json_array_size(aliases); i++) {
+        code = read_policies_of(cli, site,
+                                i == 0 ? main_host : text_of(json_array_get(aliases, i - 1)));
+    }
     if (site->policy == NULL) {
         site->policy = find_site(site, main_host);
     }
-    int code = site->policy == NULL ? create_policy(cli, site, host, name) : CLI_OK;
-    const json_t *aliases = value_at(site->main, "spec.aliases");
+    if (code == CLI_OK && site->policy == NULL) {
+        code = create_policy(cli, site, host, name);
+    }
     for (size_t i = 0; code == CLI_OK && i <= json_array_size(aliases); i++) {
         add_host(site, i == 0 ? main_host : text_of(json_array_get(aliases, i - 1)));
     }
@@ -356,12 +432,10 @@ int site_policy_open(struct cli *cli, const char *host, const char *name, struct
     if (!name_is_dns(cli_namespace(cli), strlen(cli_namespace(cli)))) {
         return CLI_OK; /* the write reports it */
     }
-    json_t *items = json_array();
-    int code = fetch_list(cli, "Policy", "", items);
-    for (size_t i = 0; i < json_array_size(items); i++) {
-        keep(site, site->policies, json_array_get(items, i));
+    int code = read_few_policies(cli, site);
+    if (code == CLI_OK) {
+        code = read_policies_of(cli, site, host);
     }
-    json_decref(items);
     site->policy = find_site(site, host);
     if (code != CLI_OK || (site->policy == NULL && !converts)) {
         return code;

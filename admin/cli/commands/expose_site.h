@@ -11,12 +11,13 @@
 
 /* Starts as zero. The documents are edited in place. */
 struct site_policy {
-    json_t *policies; /* all those of the namespace, by name */
-    json_t *routes;   /* those of the site, by name */
-    json_t *stored;   /* copies of both as they were read, by kind and name */
-    json_t *policy;   /* borrowed, as the rest is; NULL: the host is not a site */
-    json_t *fields;   /* its spec.route */
-    json_t *main;     /* the Route whose TLS counts as the host's; may be NULL */
+    json_t *policies;       /* at least those that concern the site, by name */
+    json_t *routes;         /* those of the site, by name */
+    json_t *stored;         /* copies of both as they were read, by kind and name */
+    json_t *policy;         /* borrowed, as the rest is; NULL: the host is not a site */
+    json_t *fields;         /* its spec.route */
+    json_t *main;           /* the Route whose TLS counts as the host's; may be NULL */
+    bool has_many_policies; /* the namespace has too many to read them all */
 };
 
 /* Finds the site of the host. With --site, creates it under this name if there is none, and moves

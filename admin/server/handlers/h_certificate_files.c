@@ -68,8 +68,8 @@ static void build_response(struct conversion *conversion, struct cert_files *fil
     char *chain = cert_files_pem(files, CERT_ITEM_CERTIFICATE);
     char *key = cert_files_pem(files, CERT_ITEM_PRIVATE_KEY);
     char *name = cert_files_common_name(files);
-    conversion->response =
-        json_pack("{s:s, s:s, s:o}", "chain", chain, "key", key, "commonName", problem_string(name));
+    conversion->response = json_pack("{s:s, s:s, s:o}", "chain", chain, "key", key, "commonName",
+                                     problem_string(name));
     cert_files_free_text(chain);
     cert_files_free_text(key);
     mem_free(name);
@@ -130,7 +130,8 @@ void handle_certificate_files(struct call *call)
     }
     json_t *request = NULL;
     struct err_info err = {0}; /* the parser's error could quote the password */
-    if (call->body.len == 0 || json_parse(call->body.data, call->body.len, &request, &err) != RC_OK ||
+    if (call->body.len == 0 ||
+        json_parse(call->body.data, call->body.len, &request, &err) != RC_OK ||
         !is_well_formed(request)) {
         (void)err_set(&err, RC_INVALID,
                       "expected JSON with 1 to %d `files` in base64, and optionally a `password` "

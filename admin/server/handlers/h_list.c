@@ -17,6 +17,8 @@
 #include "proto/codec/export_header.h"
 #include "proto/codec/json.h"
 #include "proto/codec/manifest.h"
+#include "proto/policy_set.h"
+#include "proto/validate/validate.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -276,11 +278,42 @@ static void answer_bad(struct call *call, const struct err_info *err)
     call_answer_problem(call, rc == RC_OK ? 400 : 403, NULL, NULL, err->text);
 }
 
+/* With ?host=, the Policies of that host are the only candidates. */
+static bool select_by_host(struct listing *listing, const char *host, struct err_info *err)
+{
+    const struct view *view = &listing->call->admin->view;
+    char canonical[NAME_LONG_MAX_BYTES + 1];
+    if (host == NULL) {
+        return true;
+    }
+    if (listing->kind->descriptor != &skein__policy__descriptor || listing->prefix[0] == '\0' ||
+        view->ops->policies == NULL) {
+        (void)err_set(err, RC_INVALID, "host: only for the Policies of one namespace");
+        return false;
+    }
+    if (route_host_canonical(host, canonical, err) != RC_OK) {
+        (void)err_prefix(err, RC_INVALID, "host");
+        return false;
+    }
+    json_t *ids =
+        policy_set_overlapping(view->ops->policies(view->ctx, listing->prefix), canonical);
+    sort_ids(&ids);
+    listing->candidates = json_array();
+    for (void *at = json_object_iter(ids); at != NULL; at = json_object_iter_next(ids, at)) {
+        (void)json_array_append_new(listing->candidates, problem_string(json_object_iter_key(at)));
+    }
+    json_decref(ids);
+    return true;
+}
+
 /* Chooses the cheapest way to find the objects. */
 static void narrow(struct listing *listing)
 {
     const struct view *view = &listing->call->admin->view;
     const char *backend = listing->sift.backends;
+    if (listing->candidates != NULL) {
+        return;
+    }
     char namespace_[OBJECT_ID_MAX + 1];
     (void)snprintf(namespace_, sizeof(namespace_), "%.*s", (int)strcspn(listing->prefix, "/"),
                    listing->prefix);
@@ -315,6 +348,7 @@ void handle_list(struct call *call)
                 query_bool(&call->query, "implicit", &implicit, &err) == RC_OK &&
                 query_number(&call->query, "limit", 1, LIMIT_MAX, &listing->limit, &err) == RC_OK &&
                 sift_read(&call->query, &listing->sift, &err) == RC_OK &&
+                select_by_host(listing, query_find(&call->query, "host"), &err) &&
                 list_order_read(&call->query, &listing->order, &err) == RC_OK;
     token = listing->order == NULL ? token : NULL;
     if (good && implicit && listing->order != NULL) {

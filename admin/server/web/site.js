@@ -1,5 +1,5 @@
 // Decides where a new Route gets its TLS: from the Policy of its site, as with `skeinctl expose --site`, or from a field of its own.
-import { call, query } from "./api.js";
+import { call, find, objectPath, query } from "./api.js";
 import { defaultName } from "./expose_objects.js";
 import { fieldError } from "./form.js";
 import { effectiveSpec } from "./kinds.js";
@@ -39,7 +39,7 @@ function tlsOfHost(routes) {
 /** @type {(namespace: string, host: string, choice: string, policies: any[]) => Promise<object>} */
 async function newSite(namespace, host, choice, policies) {
   const name = await defaultName({ host, path: "/" });
-  if (policies.some(({ metadata }) => metadata.name === name)) throw fieldError("scope", `Policy ${namespace}/${name} exists and is not this site`);
+  if (await find(objectPath("policies", `${namespace}/${name}`))) throw fieldError("scope", `Policy ${namespace}/${name} exists and is not this site`);
   const wider = policies.filter(({ spec: { selector, hosts = ["*"] } }) => !selector && hosts.some((/** @type {string} */ one) => covers(one, host)));
   const priority = Math.max(0, ...wider.filter(isSite).map(({ spec }) => (spec.priority || 0) + 1)) || undefined;
   const forwarded = wider.some((policy) => !isSite(policy) && policy.spec.route.forwarded) ? undefined : "Trusted";
@@ -56,7 +56,7 @@ async function newSite(namespace, host, choice, policies) {
 export async function planSite(namespace, host, { tls: choice, scope }) {
   /** @type {{items: any[]}[]} */
   const [{ items: policies }, { items: found }] = await Promise.all([
-    call("GET", query("v1/policies", { namespace })), call("GET", query("v1/routes", { namespace, search: host.replace(/^\*+/, ""), limit: 1000 }))]);
+    call("GET", query("v1/policies", { namespace, host })), call("GET", query("v1/routes", { namespace, search: host.replace(/^\*+/, ""), limit: 1000 }))]);
   /** @param {(name: string) => boolean} test */
   const routesWith = (test) => found.filter(({ spec }) => [spec.host || "", ...spec.aliases || []].some(test));
   const site = policies.find((policy) => isSite(policy) && (policy.spec.hosts || []).includes(host));

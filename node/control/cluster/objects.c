@@ -509,17 +509,21 @@ const struct policy_table *objects_policies(const struct objects *objects)
 
 bool objects_are_outdated(const struct objects *objects)
 {
-    return objects->policies.scans != NULL;
+    return policy_table_is_outdated(&objects->policies);
 }
 
 void objects_update_next(struct objects *objects, struct objects_change *ret_change)
 {
     const struct kind *kind = kind_by_name("Route");
-    char *id = policy_table_scan(&objects->policies);
+    char outdated[OBJECT_ID_MAX + 1];
+    char *id = outdated;
     *ret_change = (struct objects_change){.objects = objects, .mark = objects_mark(objects)};
-    if (!policy_table_scan_continues(&objects->policies,
-                                     objects_next_id(objects, kind, true, id))) {
-        return;
+    if (!policy_table_take_outdated(&objects->policies, outdated)) {
+        id = policy_table_scan(&objects->policies);
+        if (!policy_table_scan_continues(&objects->policies,
+                                         objects_next_id(objects, kind, true, id))) {
+            return;
+        }
     }
     struct entry *before = entry_find(objects, kind, id, strlen(id));
     const struct object *written = objects_stored(&before->object);

@@ -1,6 +1,6 @@
 /*
- * The work has three parts: the Policies of the write, its Routes, and the stored Routes of each
- * namespace whose Policies change.
+ * The work has three parts: the Policies of the write, its Routes, and the stored Routes that
+ * those Policies could cover.
  */
 #include "node/control/impact/effective_changes.h"
 
@@ -17,13 +17,15 @@ struct derived_route {
     struct effective_route *effective;
     ProtobufCMessage *stored; /* a compact copy of a Route that the write does not name */
     char *id;
+    bool is_crowded;
 };
 
 /* The Policies of a namespace after the write. */
 struct changed_policies {
     UT_hash_handle hh;
-    struct policy_list policies;
-    char prefix[]; /* "NAMESPACE/" */
+    struct policy_set policies;
+    json_t *routes; /* the ids of the stored Routes to visit, as keys; NULL: all */
+    char prefix[];  /* "NAMESPACE/" */
 };
 
 static bool is_policy(const struct admin_change *change)
@@ -61,8 +63,8 @@ static struct changed_policies *find_namespace(const struct effective_changes *e
     return found;
 }
 
-const struct policy_list *effective_changes_policies(const struct effective_changes *effect,
-                                                     const char *id)
+const struct policy_set *effective_changes_policies(const struct effective_changes *effect,
+                                                    const char *id)
 {
     const struct changed_policies *changed = find_namespace(effect, id);
     return changed != NULL ? &changed->policies
@@ -71,19 +73,27 @@ const struct policy_list *effective_changes_policies(const struct effective_chan
 
 static void add_policy(struct effective_changes *effect, const struct admin_change *change)
 {
+    const struct policy_table *table = objects_policies(effect->objects);
     struct changed_policies *changed = find_namespace(effect, change->id);
     if (changed == NULL) {
         size_t len = strcspn(change->id, "/");
         changed = mem_new(sizeof(*changed) + len + 2);
         memcpy(changed->prefix, change->id, len + 1);
-        changed->policies =
-            policy_list_select(effective_changes_policies(effect, change->id), NULL);
+        changed->policies = policy_set_over(policy_table_of_namespace(table, change->id));
+        changed->routes = json_object();
         HASH_ADD_KEYPTR(hh, effect->namespaces, changed->prefix, (unsigned)len, changed);
         effect->scanned = effect->namespaces;
     }
     const struct object_message *message = (const void *)change->message;
-    policy_list_put(&changed->policies, change->id,
-                    message != NULL ? route_policy_new(change->id, message, NULL) : NULL);
+    const struct route_policy *old = policy_set_find(changed->policies.base, change->id);
+    struct route_policy *next =
+        message != NULL ? route_policy_new(change->id, message, NULL) : NULL;
+    if (changed->routes != NULL && (!policy_table_find_routes(table, old, changed->routes) ||
+                                    !policy_table_find_routes(table, next, changed->routes))) {
+        json_decref(changed->routes);
+        changed->routes = NULL;
+    }
+    policy_set_put(&changed->policies, change->id, next);
 }
 
 static void count_route(struct effective_changes *effect, const struct policy_list *policies,
@@ -99,9 +109,31 @@ static void count_route(struct effective_changes *effect, const struct policy_li
 size_t effective_changes_route_count(const struct effective_changes *effect, const char *id)
 {
     const struct route_policy *stored =
-        policy_list_find(policy_table_of_namespace(objects_policies(effect->objects), id), id);
+        policy_set_find(policy_table_of_namespace(objects_policies(effect->objects), id), id);
     json_int_t growth = json_integer_value(json_object_get(effect->growth, id));
     return (size_t)((stored != NULL ? (json_int_t)stored->route_count : 0) + growth);
+}
+
+/* Concurrent writes can take a Route above the limit, which must not prevent its repair. */
+static struct policy_list select_policies(const struct effective_changes *effect, const char *id,
+                                          const struct object_message *route, bool *ret_is_crowded)
+{
+    const struct policy_set *next = effective_changes_policies(effect, id);
+    size_t limit = NAMESPACE_POLICIES_MAX;
+    *ret_is_crowded = next->count > limit && policy_set_count_named(next, route, limit) > limit;
+    if (*ret_is_crowded) {
+        size_t mark = objects_mark(effect->objects);
+        const struct object *stored = objects_find(effect->objects, kind_by_name("Route"), id);
+        if (stored != NULL) {
+            size_t before = policy_set_count_named(
+                policy_table_of_namespace(objects_policies(effect->objects), id),
+                objects_stored(stored)->message, SIZE_MAX);
+            limit = MAX(limit, before);
+        }
+        objects_release(effect->objects, mark);
+        *ret_is_crowded = policy_set_count_named(next, route, limit) > limit;
+    }
+    return policy_set_select(next, route, limit);
 }
 
 /* Merges the Route of a change with its Policies. */
@@ -114,7 +146,7 @@ static void derive(struct effective_changes *effect, size_t index)
         return;
     }
     struct policy_list policies =
-        policy_list_select(effective_changes_policies(effect, change->id), route);
+        select_policies(effect, change->id, route, &effect->derived[index].is_crowded);
     count_route(effect, &policies, 1);
     if (policies.count != 0) {
         effect->derived[index].effective = effective_route_new(route, &policies, NULL);
@@ -134,9 +166,12 @@ static void add_stored_route(struct effective_changes *effect, const struct obje
 {
     struct object_message written = *objects_stored(route)->message;
     written.status = NULL;
-    struct policy_list policies = policy_list_select(&effect->scanned->policies, &written);
-    bool changes = !policy_lists_equal(
-        &policies, policy_table_of_route(objects_policies(effect->objects), route->id));
+    bool is_crowded = false;
+    struct policy_list policies = select_policies(effect, route->id, &written, &is_crowded);
+    bool changes =
+        is_crowded ||
+        !policy_lists_equal(&policies,
+                            policy_table_of_route(objects_policies(effect->objects), route->id));
     policy_list_deinit(&policies);
     if (!changes) {
         return;
@@ -155,16 +190,35 @@ static void add_stored_route(struct effective_changes *effect, const struct obje
     derive(effect, effect->count++);
 }
 
-static void scan_next_route(struct effective_changes *effect)
+/* Advances scan_id within the scanned namespace. */
+static bool next_route_id(struct effective_changes *effect)
 {
-    const struct kind *kind = kind_by_name("Route");
+    json_t *routes = effect->scanned->routes;
     const char *prefix = effect->scanned->prefix;
     char *id = effect->scan_id;
+    if (routes != NULL) {
+        void *first = json_object_iter(routes);
+        if (first != NULL) {
+            (void)snprintf(id, sizeof(effect->scan_id), "%s", json_object_iter_key(first));
+            (void)json_object_del(routes, id);
+        }
+        return first != NULL;
+    }
     if (id[0] == '\0') {
         (void)snprintf(id, sizeof(effect->scan_id), "%s", prefix);
     }
-    if (!objects_next_id(effect->objects, kind, true, id) ||
-        strncmp(id, prefix, strlen(prefix)) != 0) {
+    return objects_next_id(effect->objects, kind_by_name("Route"), true, id) &&
+           strncmp(id, prefix, strlen(prefix)) == 0;
+}
+
+static void scan_next_route(struct effective_changes *effect)
+{
+    const struct kind *kind = kind_by_name("Route");
+    char *id = effect->scan_id;
+    if (id[0] == '\0' && effect->scanned->routes != NULL) {
+        sort_ids(&effect->scanned->routes); /* every node reports the same Route first */
+    }
+    if (!next_route_id(effect)) {
         effect->scanned = effect->scanned->hh.next;
         id[0] = '\0';
     } else if (json_object_get(effect->written_routes, id) == NULL) {
@@ -203,9 +257,15 @@ const struct effective_route *effective_changes_route(const struct effective_cha
     return effect->derived != NULL ? effect->derived[index].effective : NULL;
 }
 
+bool effective_changes_is_crowded(const struct effective_changes *effect, size_t index)
+{
+    return effect->derived != NULL && effect->derived[index].is_crowded;
+}
+
 static void free_namespace(struct changed_policies *changed)
 {
-    policy_list_deinit(&changed->policies);
+    policy_set_deinit(&changed->policies);
+    json_decref(changed->routes);
     mem_free(changed);
 }
 

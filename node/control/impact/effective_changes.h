@@ -7,7 +7,7 @@
 #define SKEIN_NODE_CONTROL_IMPACT_EFFECTIVE_CHANGES_H
 
 #include "admin/server/admin.h"
-#include "proto/route_policy.h"
+#include "proto/policy_set.h"
 
 struct objects;
 
@@ -44,9 +44,13 @@ void effective_changes_deinit(struct effective_changes *effect);
 const struct effective_route *effective_changes_route(const struct effective_changes *effect,
                                                       size_t index);
 
+/* Whether the change gives its Route more Policies by host than the limit, and more than it had.
+ * Its effective form then lacks some of them, and the write must be refused. */
+bool effective_changes_is_crowded(const struct effective_changes *effect, size_t index);
+
 /* The Policies that the namespace of an object has after the write. */
-const struct policy_list *effective_changes_policies(const struct effective_changes *effect,
-                                                     const char *id);
+const struct policy_set *effective_changes_policies(const struct effective_changes *effect,
+                                                    const char *id);
 
 /* The number of Routes that the Policy with this id covers after the write. */
 size_t effective_changes_route_count(const struct effective_changes *effect, const char *id);

@@ -21,7 +21,7 @@ static const Skein__SettingsSpec *settings_after(const struct preview *after)
 
 static const struct route_policy *find_stored(const struct preview *after, const char *id)
 {
-    return policy_list_find(policy_table_of_namespace(objects_policies(after->objects), id), id);
+    return policy_set_find(policy_table_of_namespace(objects_policies(after->objects), id), id);
 }
 
 /* ---- lost protection ---- */
@@ -133,8 +133,8 @@ void impact_policy_status(const struct policy_census *census, const struct previ
                           const struct effective_changes *effect, const struct object *object)
 {
     if (object->kind->descriptor == &skein__policy__descriptor) {
-        const struct policy_list *policies = effective_changes_policies(effect, object->id);
-        policy_census_warn(census, policy_list_find(policies, object->id),
+        const struct policy_set *policies = effective_changes_policies(effect, object->id);
+        policy_census_warn(census, policy_set_find(policies, object->id),
                            effective_changes_route_count(effect, object->id), object);
     } else if (object->kind->descriptor == &skein__route__descriptor) {
         const struct admin_change *change =

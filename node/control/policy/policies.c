@@ -170,7 +170,7 @@ static void fill_route_status(const struct policies *policies, const struct obje
 
 static void fill_policy_status(const struct policies *policies, const struct object *object)
 {
-    const struct route_policy *policy = policy_list_find(
+    const struct route_policy *policy = policy_set_find(
         policy_table_of_namespace(objects_policies(policies->control->objects), object->id),
         object->id);
     Skein__PolicyStatus *status = (void *)object->message->status;

@@ -20,10 +20,10 @@ static int refuse_change(const struct admin_change *change, const char *action,
                    change->kind->name, change->id, action, policy_id);
 }
 
-static int check_policy_itself(const struct policy_list *policies,
-                               const struct admin_change *change, struct err_info *err)
+static int check_policy_itself(const struct policy_set *policies, const struct admin_change *change,
+                               struct err_info *err)
 {
-    const struct route_policy *stored = policy_list_find(policies, change->id);
+    const struct route_policy *stored = policy_set_find(policies, change->id);
     const Skein__Policy *next = (const void *)change->message;
     if ((stored != NULL && stored->is_enforced) || (next != NULL && next->spec->enforced)) {
         return err_set(err, RC_AUTH,
@@ -146,12 +146,12 @@ int write_enforced_check(struct objects *objects, const struct admin_change *cha
         return RC_OK;
     }
     const struct policy_table *table = objects_policies(objects);
-    const struct policy_list *policies = policy_table_of_namespace(table, change->id);
+    const struct policy_set *policies = policy_table_of_namespace(table, change->id);
     if (change->kind->descriptor == &skein__policy__descriptor) {
         return check_policy_itself(policies, change, err);
     }
-    for (size_t i = 0; i < policies->count; i++) {
-        const struct route_policy *policy = policies->items[i];
+    for (size_t i = 0; i < policies->general.count; i++) {
+        const struct route_policy *policy = policies->general.items[i];
         const char *action = NULL;
         if (!policy->is_enforced) {
             continue;

@@ -4,7 +4,9 @@
 #include "node/control/writes/write_policies.h"
 
 #include "gossip/core/gossip.h"
+#include "node/base/capability.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/cluster/policy_table.h"
 #include "node/control/compile/admission.h"
@@ -23,16 +25,38 @@ enum { NAMES_SIZE = 200 };
 
 /* ---- checks ---- */
 
+/* An older node serves any number of Policies, but compares each of them with each Route. */
+static int check_members(const struct control *control, const char *id, struct err_info *err)
+{
+    for (size_t i = 0; i < gossip_member_count(control->core); i++) {
+        const struct gossip_member *member = gossip_member_at(control->core, i);
+        if (status_is_running(member) &&
+            version_lacks(member->version, CAPABILITY_REQUESTED_CERTS)) {
+            return err_set(err, RC_INVALID,
+                           "more than %d Policies in namespace %.*s require Skein 0.6.0, but "
+                           "member %s runs %s; upgrade that member first",
+                           NAMESPACE_POLICIES_MAX, (int)strcspn(id, "/"), id, member->name,
+                           member->version);
+        }
+    }
+    return RC_OK;
+}
+
 static int check_count(const struct control *control, const struct effective_changes *effect,
                        const char *id, struct err_info *err)
 {
-    size_t count = effective_changes_policies(effect, id)->count;
-    if (count > NAMESPACE_POLICIES_MAX &&
-        count > policy_table_of_namespace(objects_policies(control->objects), id)->count) {
-        return err_set(err, RC_INVALID, "namespace %.*s would have %zu Policies; the limit is %d",
-                       (int)strcspn(id, "/"), id, count, NAMESPACE_POLICIES_MAX);
+    const struct policy_set *next = effective_changes_policies(effect, id);
+    const struct policy_set *now =
+        policy_table_of_namespace(objects_policies(control->objects), id);
+    if (next->general_count > MAX(now->general_count, (size_t)NAMESPACE_POLICIES_MAX)) {
+        return err_set(err, RC_INVALID,
+                       "namespace %.*s would have %zu Policies that are enforced or have no hosts; "
+                       "the limit is %d",
+                       (int)strcspn(id, "/"), id, next->general_count, NAMESPACE_POLICIES_MAX);
     }
-    return RC_OK;
+    return next->count > MAX(now->count, (size_t)NAMESPACE_POLICIES_MAX)
+               ? check_members(control, id, err)
+               : RC_OK;
 }
 
 static int check_valid(const struct admin_change *change, const struct effective_route *route,
@@ -163,6 +187,14 @@ int write_policies_check(const struct control *control, const struct effective_c
     }
     if (change->kind->descriptor == &skein__policy__descriptor) {
         return check_count(control, effect, change->id, err);
+    }
+    if (effective_changes_is_crowded(effect, index)) {
+        return err_set(err, RC_INVALID,
+                       "the hosts of more than %d Policies would select Route %s%s",
+                       NAMESPACE_POLICIES_MAX, change->id,
+                       route_fields_of(change->message)->host == NULL
+                           ? "; a generated host counts in every domain, so set spec.host"
+                           : "");
     }
     const struct route *entry = NULL;
     if (change->role == ADMIN_REPEAT) {
