@@ -47,9 +47,9 @@ int cli_read_certificates(struct cert_files *files, const char *name, const stru
     return rc;
 }
 
-json_t *cli_pem_value(const struct cert_files *files, unsigned kinds)
+json_t *cli_pem_value(const struct cert_files *files, unsigned wanted)
 {
-    char *text = cert_files_pem(files, kinds);
+    char *text = cert_files_pem(files, wanted);
     json_t *value = json_string(text);
     cert_files_free_text(text);
     return value;

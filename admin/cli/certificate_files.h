@@ -12,7 +12,7 @@ MUST_CHECK int cli_read_certificates(struct cert_files *files, const char *name,
                                      const struct buf *content, struct err_info *err);
 
 /* cert_files_pem as a new JSON string. */
-json_t *cli_pem_value(const struct cert_files *files, unsigned kinds);
+json_t *cli_pem_value(const struct cert_files *files, unsigned wanted);
 
 /* Sets `ca` from a file. Returns an exit code. */
 int cli_set_ca(struct cli *cli, json_t *spec, const char *path);
