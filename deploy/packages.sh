@@ -26,6 +26,7 @@ packages_test+=(python3-protobuf nodejs fail2ban prometheus-alertmanager)
 packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-identity) # the last three for aioquic
 packages_gate=(ccache clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript bird2)
 packages_ci=(npm ansible-core lexicon caddy frr)
+packages_ci+=(default-jdk-headless libnss3-tools) # keytool, Java and certutil
 packages_ci+=(apache2-bin busybox docker-registry dpkg-dev libapache2-mod-svn mosquitto prometheus skopeo subversion)
 packages_long=(testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
 packages_long+=(postgresql "${packages_portable[@]}" "${packages_rpm[@]}")

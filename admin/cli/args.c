@@ -184,6 +184,11 @@ static const struct option_row {
      "Require this user's password, which is typed or read from standard input."},
     {OPTION_HTPASSWD, 0, "--htpasswd", "FILE", AT(htpasswd),
      "Require a user of this htpasswd file, or of standard input for `-`."},
+    {OPTION_CURRENT, 0, "--current", NULL, 0, "Print only the root that clients need now."},
+    {OPTION_NEXT, 0, "--next", NULL, 0, "Print only the root that clients need for `nextRoot`."},
+    {OPTION_REQUEST, 0, "--request", NULL, 0,
+     "Print a signing request for the key of `nextRoot`, or else of `root`, so that another CA can "
+     "issue an intermediate."},
     {OPTION_PASSWORD_FILE, 0, "--password-file", "FILE", AT(password_file),
      "Read the password of an encrypted key or archive from this file, or from standard input for "
      "`-`. Default: `SKEIN_CERT_PASSWORD`, then the terminal."},

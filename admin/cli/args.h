@@ -133,6 +133,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_RESPONSE_STATUS   OPTION_BIT(99)
 
 #define OPTION_PASSWORD_FILE OPTION_BIT(120)
+#define OPTION_CURRENT       OPTION_BIT(117)
 #define OPTION_NEXT          OPTION_BIT(121)
 #define OPTION_REQUEST       OPTION_BIT(122)
 

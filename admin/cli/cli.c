@@ -176,8 +176,10 @@ const struct command commands[] = {
      cmd_key,
      "`show` prints the current key of this machine's node, for `join` or for a backup. It reads "
      "local files and needs root. A rotation causes no downtime."},
-    {"ca", HELP_SECURITY, "", "Print the root certificate of the cluster CA.", 0, 0, 0, cmd_ca,
-     "Clients that trust this PEM accept the certificates of `expose --cluster-ca`."},
+    {"ca", HELP_SECURITY, "", "Print the root certificate of the cluster CA.",
+     OPTION_CURRENT | OPTION_NEXT | OPTION_REQUEST, 0, 0, cmd_ca,
+     "Clients that trust this PEM accept the certificates of `expose --cluster-ca`. During a "
+     "rotation it has two roots, of which Java and browsers import only the first."},
     {"tickets", HELP_SECURITY, "[rotate [--revoke]]",
      "List or rotate the keys of TLS session tickets.", OPTION_OUTPUT | OPTIONS_ACK | OPTION_REVOKE,
      0, 1, cmd_tickets, NULL},

@@ -206,6 +206,19 @@ static json_t *resolve(struct reference_walk *walk, const ProtobufCFieldDescript
     return value != NULL ? value : json_null();
 }
 
+static void resolve_list(struct reference_walk *walk, const ProtobufCFieldDescriptor *field,
+                         json_t *list)
+{
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        if (json_is_reference(json_array_get(list, i))) {
+            size_t mark = faults_enter_idx(&walk->where, i);
+            (void)json_array_set_new(
+                list, i, resolve(walk, field, CONTENT_PUBLIC_PEM, json_array_get(list, i)));
+            faults_leave(&walk->where, mark);
+        }
+    }
+}
+
 /* What a header edit reads from a reference is a secret, so it must never stay in `value`. */
 static void move_header_reference(struct reference_walk *walk, json_t *edit)
 {
@@ -246,6 +259,9 @@ static void resolve_message(struct reference_walk *walk, const ProtobufCMessageD
                 resolve_message(walk, field->descriptor, json_array_get(value, i));
                 faults_leave(&walk->where, item);
             }
+        } else if (field->label == PROTOBUF_C_LABEL_REPEATED &&
+                   field_content(type, field) == CONTENT_PUBLIC_PEM) {
+            resolve_list(walk, field, value);
         } else if (json_is_reference(value) && field_content(type, field) != CONTENT_LITERAL) {
             (void)json_object_iter_set_new(object, at,
                                            resolve(walk, field, field_content(type, field), value));

@@ -24,6 +24,7 @@ struct tls_leaf_spec {
     size_t host_count;
     const char *curve; /* of the new key, such as "P-256"; NULL for RSA */
     size_t rsa_bits;
+    int64_t end_s; /* Unix time that the certificate must not outlive; 0: none */
 };
 
 /* A new key and its signing request. Release both with mem_free. */

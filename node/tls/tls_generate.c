@@ -16,6 +16,7 @@
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
 #include <string.h>
+#include <time.h>
 
 enum { YEAR_S = 365 * 86400, CLOCK_SKEW_S = 3600, SERIAL_BYTES = 16, NAMES_TEXT_MAX = 65536 };
 
@@ -25,6 +26,7 @@ struct certificate_plan {
     const char *const *names;
     size_t name_count;
     long lifetime_s;
+    int64_t end_s;                    /* if not 0: the latest notAfter */
     const char *key;                  /* PEM, instead of a new key */
     const struct tls_leaf_spec *leaf; /* selects the type of a new key; default: P-256 */
     const char *key_authorization;    /* for TLS-ALPN-01 */
@@ -116,9 +118,13 @@ static bool fill(X509 *x509, EVP_PKEY *key, const struct certificate_plan *plan)
     X509 *issuer = plan->issuer != NULL ? plan->issuer : x509;
     X509_NAME *subject = X509_get_subject_name(x509);
     long skew_s = MIN(plan->lifetime_s / 10, (long)CLOCK_SKEW_S);
+    int64_t end_s = (int64_t)time(NULL) + plan->lifetime_s;
+    if (plan->end_s != 0) {
+        end_s = MIN(end_s, plan->end_s);
+    }
     bool good = !alternatives.full && X509_set_version(x509, X509_VERSION_3) == 1 &&
                 set_serial(x509) && X509_gmtime_adj(X509_getm_notBefore(x509), -skew_s) != NULL &&
-                X509_gmtime_adj(X509_getm_notAfter(x509), plan->lifetime_s) != NULL &&
+                ASN1_TIME_set(X509_getm_notAfter(x509), (time_t)end_s) != NULL &&
                 add_to_subject(subject, "O", "Skein") &&
                 add_to_subject(subject, "CN", plan->common_name) &&
                 X509_set_issuer_name(x509, X509_get_subject_name(issuer)) == 1 &&
@@ -262,6 +268,7 @@ int tls_leaf_generate(const struct tls_cert_source *root, const struct tls_leaf_
         .name_count = spec->host_count,
         .leaf = spec,
         .lifetime_s = lifetime_s,
+        .end_s = spec->end_s,
         .issuer = bio != NULL ? PEM_read_bio_X509(bio, NULL, NULL, no_passphrase) : NULL,
         .issuer_key = read_key(root->key)};
     int rc = plan.issuer != NULL && plan.issuer_key != NULL

@@ -84,5 +84,10 @@ void cluster_ca_check(struct faults *faults, const Skein__ClusterCa *ca)
         check_namespace_name(faults, NULL, ca->namespaces[i]);
         faults_leave(faults, item);
     }
+    for (size_t i = 0; i < ca->n_intermediates; i++) {
+        size_t item = faults_enter_item(faults, "intermediates", i);
+        check_pem(faults, NULL, ca->intermediates[i], "CERTIFICATE");
+        faults_leave(faults, item);
+    }
     faults_leave(faults, mark);
 }

@@ -1,13 +1,15 @@
 /* unit: node_tls */
 /*
  * The reader of certificate files. The input is one file, and the password is "secret". What the
- * reader writes must read back as the same text.
+ * reader writes must read back as the same text. It is then read as an intermediate of the cluster
+ * CA.
  */
 #include "tests/fuzz/support/target.h"
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/tls/cert_files.h"
+#include "node/tls/tls_intermediate.h"
 
 #include <string.h>
 
@@ -36,6 +38,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         ASSERT(strcmp(text, public_part) == 0);
         cert_files_free_text(text);
     }
+    struct tls_intermediate intermediate;
+    if (tls_intermediate_read(public_part, &intermediate, &err) == RC_OK) {
+        ASSERT(intermediate.chain[0] != '\0' && intermediate.root[0] != '\0');
+    }
+    tls_intermediate_deinit(&intermediate);
     cert_files_free_text(public_part);
     cert_files_deinit(&again);
     cert_files_deinit(&files);

@@ -292,7 +292,9 @@ static void add_properties(json_t *properties, const ProtobufCMessageDescriptor 
         json_t *value = field_schema(descriptor, field, &infos[i], set);
         if (set->is_for_editors && (field_content(descriptor, field) != CONTENT_LITERAL ||
                                     field_is_header_value(descriptor, field))) {
-            allow_references(value);
+            bool is_pem_list = field->label == PROTOBUF_C_LABEL_REPEATED &&
+                               field_content(descriptor, field) == CONTENT_PUBLIC_PEM;
+            allow_references(is_pem_list ? json_object_get(value, "items") : value);
         }
         set_text(value, "description", infos[i].description);
         set_text(value, "x-tier", tiers[tier]);

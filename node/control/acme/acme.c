@@ -5,6 +5,7 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/acme/intermediates.h"
 #include "node/control/acme/job.h"
 #include "node/control/acme/schedule.h"
 #include "node/control/cluster/change_marks.h"
@@ -276,6 +277,7 @@ static void acme_stop(void *self)
         acme_job_free(acme->jobs);
     }
     acme_hosts_free(acme);
+    intermediates_free(acme->intermediates);
     wildcard_index_free(acme->wildcards);
     acme_forget_claims(acme);
     json_decref(acme->slow_round);

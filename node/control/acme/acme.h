@@ -253,6 +253,7 @@ struct acme {
     struct acme_records records;
     const Skein__Acme *config;          /* borrowed from Settings; NULL if unset */
     const Skein__ClusterCa *cluster_ca; /* the same */
+    struct intermediate_cache *intermediates;
     char config_digest[ACME_DIGEST_SIZE];
     struct acme_issuer issuers[ACME_CAS_MAX];
     size_t issuer_count;
@@ -403,6 +404,9 @@ char *cluster_ca_bundle(const struct acme *acme);
 void cluster_ca_update_roots(struct acme *acme, json_t *changes);
 /* Sets `denial` and `start_ms`. */
 void cluster_ca_target(const struct acme *acme, struct acme_target *target);
+/* When to replace a certificate that the current key has signed. 0: it has another chain. */
+uint64_t cluster_ca_renewal_time(const struct acme *acme, const char *chain,
+                                 const struct tls_cert_info *info);
 
 /* ---- host_check.c ---- */
 

@@ -10,6 +10,7 @@
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
+#include "node/control/acme/intermediates.h"
 #include "node/control/acme/job.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/tls/tls_authority.h"
@@ -57,15 +58,33 @@ const json_t *cluster_ca_root(const struct acme *acme)
     return acme->cluster_ca != NULL ? find_root(acme, MAX(acme->cluster_ca->root, 1U)) : NULL;
 }
 
+const json_t *cluster_ca_record(const struct acme *acme, enum ca_key key)
+{
+    uint32_t next = acme->cluster_ca->next_root;
+    return key == CA_KEY_NEXT && next != 0 ? find_root(acme, next) : cluster_ca_root(acme);
+}
+
+/* The root that clients need for a key. Empty if the next key lacks its intermediate. */
+static const char *anchor_of(const struct acme *acme, enum ca_key key)
+{
+    const struct ca_issuer issuer = intermediates_select(acme, key);
+    if (issuer.intermediate != NULL) {
+        return issuer.intermediate->root;
+    }
+    return key == CA_KEY_NEXT && issuer.denial != NULL
+               ? ""
+               : text_at(cluster_ca_record(acme, key), "chain");
+}
+
 char *cluster_ca_bundle(const struct acme *acme)
 {
-    const json_t *root = cluster_ca_root(acme);
-    uint32_t next_number = acme->cluster_ca->next_root;
-    const json_t *next = next_number != 0 ? find_root(acme, next_number) : root;
-    if (!has_current_names(acme, root) || !has_current_names(acme, next)) {
+    if (!has_current_names(acme, cluster_ca_record(acme, CA_KEY_SIGNING)) ||
+        !has_current_names(acme, cluster_ca_record(acme, CA_KEY_NEXT))) {
         return NULL; /* clients must not install a bundle that is about to change */
     }
-    return mem_printf("%s%s", text_at(root, "chain"), next != root ? text_at(next, "chain") : "");
+    const char *current = anchor_of(acme, CA_KEY_SIGNING);
+    const char *next = anchor_of(acme, CA_KEY_NEXT);
+    return mem_printf("%s%s", current, strcmp(current, next) != 0 ? next : "");
 }
 
 static json_t *new_root(uint32_t number)
@@ -127,6 +146,46 @@ void cluster_ca_update_roots(struct acme *acme, json_t *changes)
 
 /* ---- certificates ---- */
 
+/* What follows the leaf in a new certificate. */
+static const char *current_chain(const struct acme *acme)
+{
+    const struct ca_issuer issuer = intermediates_select(acme, CA_KEY_SIGNING);
+    return issuer.intermediate != NULL ? issuer.intermediate->chain : "";
+}
+
+uint64_t cluster_ca_renewal_time(const struct acme *acme, const char *chain,
+                                 const struct tls_cert_info *info)
+{
+    const struct tls_intermediate *issuer = intermediates_select(acme, CA_KEY_SIGNING).intermediate;
+    const char *rest = strstr(chain, "\n-----BEGIN ");
+    if (strcmp(rest != NULL ? rest + 1 : "", issuer != NULL ? issuer->chain : "") != 0) {
+        return 0;
+    }
+    if (issuer != NULL && info->not_after >= issuer->valid.until_s) {
+        return (uint64_t)info->not_after * 1000; /* a new one would last no longer */
+    }
+    return renewal_time(info, NULL);
+}
+
+static void digest_chain(const struct acme *acme, char ret_digest[ACME_DIGEST_SIZE])
+{
+    const char *chain = current_chain(acme);
+    acme_digest(chain, strlen(chain), ret_digest);
+}
+
+/* Another intermediate ends the delay after a failure. */
+static uint64_t signing_time(const struct acme *acme, const json_t *record)
+{
+    const char *failed = text_at_or(record, "signing.chain", NULL);
+    char digest[ACME_DIGEST_SIZE];
+    if (failed != NULL) {
+        digest_chain(acme, digest);
+    }
+    return failed == NULL || strcmp(failed, digest) == 0
+               ? (uint64_t)integer_at(record, "signing.at")
+               : 0;
+}
+
 void cluster_ca_target(const struct acme *acme, struct acme_target *target)
 {
     target->denial = cluster_ca_denial(acme->cluster_ca, target->namespace_, target->host);
@@ -145,14 +204,22 @@ void cluster_ca_target(const struct acme *acme, struct acme_target *target)
         target->denial = wildcard_denial(acme->wildcards, &no_providers, target->namespace_,
                                          target->host, renews);
     }
+    if (target->denial == NULL) {
+        target->denial = intermediates_select(acme, CA_KEY_SIGNING).denial;
+    }
     target->start_ms = has_current_names(acme, cluster_ca_root(acme))
-                           ? (uint64_t)integer_at(target->record, "signing.at")
+                           ? signing_time(acme, target->record)
                            : UINT64_MAX;
 }
 
 static void set_delay(const struct acme_job *job, uint64_t delay_ms, const char *error)
 {
     json_t *signing = json_pack("{s:s*}", "error", error);
+    if (error != NULL) {
+        char digest[ACME_DIGEST_SIZE];
+        digest_chain(job->acme, digest);
+        field_set_text(signing, "chain", digest);
+    }
     field_set_number(signing, "at", time_wall_ms() + delay_ms);
     (void)json_object_set_new(job->record, "signing", signing);
 }
@@ -163,23 +230,46 @@ static void finish_signing(struct acme_job *job)
     job->next = NULL;
 }
 
+/* As tls_leaf_generate, below the intermediate if there is one. */
+static int generate_leaf(const struct acme *acme, struct tls_leaf_spec spec, char **ret_chain,
+                         char **ret_key, struct err_info *err)
+{
+    const json_t *root = cluster_ca_root(acme);
+    const struct tls_intermediate *issuer = intermediates_select(acme, CA_KEY_SIGNING).intermediate;
+    const struct tls_cert_source source = {.chain = issuer != NULL ? issuer->chain
+                                                                   : text_at(root, "chain"),
+                                           .key = text_at(root, "key")};
+    uint64_t lifetime_ms =
+        duration_ms(acme->cluster_ca->lifetime, DEFAULT_LIFETIME_S * UINT64_C(1000));
+    spec.end_s = issuer != NULL ? issuer->valid.until_s : 0;
+    int rc = tls_leaf_generate(&source, &spec, (long)(lifetime_ms / 1000), ret_chain, ret_key, err);
+    if (rc != RC_OK || issuer == NULL) {
+        return rc;
+    }
+    char *leaf = *ret_chain;
+    rc = tls_intermediate_verify(issuer, leaf, err);
+    if (rc == RC_OK) {
+        *ret_chain = mem_printf("%s%s", leaf, issuer->chain);
+    } else {
+        secret_text_free(*ret_key);
+    }
+    mem_free(leaf);
+    return rc;
+}
+
 static void sign(struct acme_job *job)
 {
     const json_t *root = cluster_ca_root(job->acme);
-    if (root == NULL) {
+    if (root == NULL || intermediates_select(job->acme, CA_KEY_SIGNING).denial != NULL) {
         job->next = NULL;
         return;
     }
-    const struct tls_cert_source source = {.chain = text_at(root, "chain"),
-                                           .key = text_at(root, "key")};
-    uint64_t lifetime_ms =
-        duration_ms(job->acme->cluster_ca->lifetime, DEFAULT_LIFETIME_S * UINT64_C(1000));
     char *chain = NULL;
     char *key = NULL;
     struct err_info err = {0};
     const char *host = job->host;
     const struct tls_leaf_spec spec = {.hosts = &host, .host_count = 1, .curve = "P-256"};
-    int rc = tls_leaf_generate(&source, &spec, (long)(lifetime_ms / 1000), &chain, &key, &err);
+    int rc = generate_leaf(job->acme, spec, &chain, &key, &err);
     if (rc == RC_OK) {
         const struct tls_cert_source leaf = {.chain = chain, .key = key};
         rc = job_store_certificate(job, text_at(root, "id"), &leaf, finish_signing, &err);

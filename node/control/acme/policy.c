@@ -87,7 +87,8 @@ static void inspect_certificate(const struct acme *acme, struct acme_target *tar
     target->annotation = issuer;
     target->issued_by = target->issuer != NULL ? find_issuer(acme, issuer) : NULL;
     if (target->issuer == NULL && text_at_is(cluster_ca_root(acme), "id", issuer)) {
-        target->renew_ms = renewal_time(view.info, NULL);
+        target->renew_ms = cluster_ca_renewal_time(
+            acme, ((const Skein__CertificateSpec *)object->message->spec)->chain, view.info);
     } else if (target->issued_by != NULL) {
         const json_t *renewal = json_object_get(acme->records.by_id, target->renewal_id);
         target->chain = ((const Skein__CertificateSpec *)object->message->spec)->chain;
@@ -317,7 +318,8 @@ const struct gossip_member *acme_leader(const struct acme *acme)
 const struct gossip_member *acme_signer(const struct acme *acme)
 {
     size_t skipped = 0;
-    return first_capable(acme, CAPABILITY_ISSUERS, &skipped);
+    bool is_new = acme->cluster_ca->n_intermediates > 0;
+    return first_capable(acme, is_new ? CAPABILITY_REQUESTED_CERTS : CAPABILITY_ISSUERS, &skipped);
 }
 
 uint64_t acme_handovers_to_self(const struct acme *acme)

@@ -5,6 +5,7 @@
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme.h"
+#include "node/control/acme/intermediates.h"
 #include "node/control/module/findings.h"
 #include "node/control/status/status.h"
 
@@ -233,6 +234,20 @@ static void report_providers(const struct acme *acme, const struct object *setti
     }
 }
 
+static void warn_settings(void *settings, const char *text)
+{
+    status_warn(settings, mem_strdup(text));
+}
+
+static void report_cluster_ca(const struct acme *acme, const struct object *settings,
+                              Skein__SettingsStatus *status)
+{
+    status->cluster_ca_root = cluster_ca_bundle(acme);
+    const char *request = status->cluster_ca_root != NULL ? intermediates_request(acme) : NULL;
+    status->cluster_ca_request = request != NULL ? mem_strdup(request) : NULL;
+    intermediates_warn(acme, warn_settings, unconst(settings));
+}
+
 static void report_settings(const struct acme *acme, const struct object *settings)
 {
     Skein__SettingsStatus *status = (Skein__SettingsStatus *)settings->message->status;
@@ -241,7 +256,9 @@ static void report_settings(const struct acme *acme, const struct object *settin
         skein__settings_status__init(status);
         settings->message->status = &status->base;
     }
-    status->cluster_ca_root = acme->cluster_ca != NULL ? cluster_ca_bundle(acme) : NULL;
+    if (acme->cluster_ca != NULL) {
+        report_cluster_ca(acme, settings, status);
+    }
     if (acme->config == NULL) {
         return;
     }
@@ -362,6 +379,13 @@ static void find_failing_routes(const struct acme *acme, struct findings *findin
     }
 }
 
+static void find_intermediate(void *findings, const char *text)
+{
+    const struct problem_finding finding = {
+        .code = PROBLEM_TlsMaterialOutdated, .kind = "Settings", .subject = "default"};
+    findings_add(findings, &finding, "%s", text);
+}
+
 void acme_problems(void *self, struct findings *findings)
 {
     const struct acme *acme = self;
@@ -377,6 +401,9 @@ void acme_problems(void *self, struct findings *findings)
         }
     }
     find_failing_routes(acme, findings);
+    if (acme->cluster_ca != NULL) {
+        intermediates_warn(acme, find_intermediate, findings);
+    }
     const char *error = summarize_txt(acme).error;
     if (error != NULL) {
         const struct problem_finding finding = {

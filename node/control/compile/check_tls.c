@@ -8,6 +8,7 @@
 #include "node/base/shared_value.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
+#include "node/tls/tls_intermediate.h"
 #include "proto/fault.h"
 #include "proto/route_policy.h"
 #include "proto/validate/route_auth.h"
@@ -200,8 +201,23 @@ static void check_backend(const Skein__BackendSpec *spec, struct faults *faults)
     faults_leave(faults, mark);
 }
 
+static void check_intermediates(const Skein__ClusterCa *ca, struct faults *faults)
+{
+    for (size_t i = 0; ca != NULL && i < ca->n_intermediates; i++) {
+        struct tls_intermediate intermediate;
+        struct err_info err = {0};
+        if (tls_intermediate_read(ca->intermediates[i], &intermediate, &err) != RC_OK) {
+            size_t item = faults_enter_item(faults, "clusterCa.intermediates", i);
+            fault_add(faults, "%s", err.text);
+            faults_leave(faults, item);
+        }
+        tls_intermediate_deinit(&intermediate);
+    }
+}
+
 static void check_settings(const Skein__SettingsSpec *spec, struct faults *faults)
 {
+    check_intermediates(spec->cluster_ca, faults);
     check_ca("acme.ca", spec->acme != NULL ? spec->acme->ca : NULL, faults);
     if (spec->acme != NULL && spec->acme->fallback != NULL) {
         check_ca("acme.fallback.ca", spec->acme->fallback->ca, faults);

@@ -552,9 +552,12 @@ const char *rule_acme_renewal(const struct field_change *change)
 
 const char *rule_cluster_ca_names(const struct field_change *change)
 {
-    return rule_allow_list(change) != NULL
-               ? "would have new names, for which clients must replace their root (skeinctl ca)"
-               : NULL;
+    if (rule_allow_list(change) == NULL) {
+        return NULL;
+    }
+    return ((const Skein__ClusterCa *)change->after.message)->n_intermediates != 0
+               ? "would have new names, which may need a new intermediate (skeinctl ca --request)"
+               : "would have new names, for which clients must replace their root (skeinctl ca)";
 }
 
 const char *rule_cluster_ca_root(const struct field_change *change)

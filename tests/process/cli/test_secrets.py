@@ -52,13 +52,14 @@ def status(node, host, key):
 
 def test_the_fields_that_take_references():
     found = {f"{name}.{field}" for name, message in json.loads(skeinctl("schema").stdout)["definitions"].items()
-             for field, schema in message.get("properties", {}).items() if "fromEnv" in schema.get("properties", {})}
+             for field, schema in message.get("properties", {}).items()
+             if "fromEnv" in {**schema.get("items", {}), **schema}.get("properties", {})}
     assert found == set("""
         Acme.ca AcmeEab.hmacKey AcmeRfc2136.secret AcmeWebhook.authorization AcmeWebhook.ca AddressListSpec.networks
         ApiKey.key ApiKey.sha256 BackendTls.ca BasicAuth.users CertificatePair.chain CertificatePair.key
         CertificateSpec.chain CertificateSpec.key ClientAuth.ca ClientAuth.crl JwtAuth.publicKeys JwtAuth.secret
         JwtIssuer.publicKeys OidcAuth.ca OidcAuth.clientSecret RouteTls.destinationCa Tracing.ca Tracing.headers
-        HeaderAction.secretValue HeaderAction.value AcmeFallback.ca
+        HeaderAction.secretValue HeaderAction.value AcmeFallback.ca AcmeIssuer.ca ClusterCa.intermediates
         AlertWebhook.url AlertWebhook.authorization AlertWebhook.ca AlertHeartbeat.url AlertHeartbeat.ca
         """.split())
 
