@@ -384,6 +384,11 @@ static int add_text(struct cert_files *files, const uint8_t *bytes, size_t len,
             text[kept++] = (char)bytes[i];
         }
     }
+    for (size_t i = 0; i < kept; i++) {
+        if (text[i] == '\r' && text[i + 1] != '\n') { /* OpenSSL needs LF after a key's headers */
+            text[i] = '\n';
+        }
+    }
     int rc = strstr(text, "-----BEGIN ") != NULL ? add_pem(files, text, err)
                                                  : add_base64(files, text, err);
     mem_wipe(text, kept);

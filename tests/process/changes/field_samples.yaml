@@ -241,7 +241,7 @@ Settings/default:
   healthCheck: *steps
 - {encryptForwarding: true}
 - tracing: {url: $COLLECTOR, percent: 50, followParent: Never, serviceName: edge, attributes: {a: b}, headers: a=b, ca: $CA}
-  clusterCa: {names: [other.test], namespaces: [default], lifetime: 10d, root: 2, nextRoot: 3}
+  clusterCa: {names: [other.test], namespaces: [default], lifetime: 10d, root: 2, nextRoot: 3, intermediates: [$INTERMEDIATE]}
 - alerts: {clusterName: edge, openAfter: 1h, closeAfter: 1h, heartbeat: {url: $DIRECTORY, interval: 1h, ca: $CA},
            webhooks: [{name: a, url: $DIRECTORY, format: Text, authorization: secret, ca: $CA, severity: Critical, namespaces: [default]}]}
 - acme: # No route asks for a certificate, so the nodes contact none of these.

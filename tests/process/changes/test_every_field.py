@@ -126,6 +126,7 @@ class FieldSite(Site):
         renewed, rsa = x509.issue("*.site.test", self.ca), x509.issue("*.site.test", self.ca, key=RSA)
         closed, port = f"127.0.0.1:{free_port()}", self.ports["tcp"]
         values = {
+            "INTERMEDIATE": x509.issue("issuing", self.ca, ca=True).pem + self.ca.pem,
             "CA": self.ca.pem, "CAS": self.ca.pem + x509.issue("other").pem, "CRL": x509.crl(self.ca),
             "JWT_SECRET": SECRET, "API_KEY": API_KEY, "HASH": "ab" * 32,
             "JWKS": json.dumps({"keys": [json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(RSA.public_key()))]}),

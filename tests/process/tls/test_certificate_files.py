@@ -66,6 +66,8 @@ def test_every_form_gives_the_same_chain_and_key(tls):
     traditional = openssl("ec", stdin=key).decode()
     for options in (("-outform", "der"), ("-des3", *encrypt)):
         assert convert(tls, openssl("ec", *options, stdin=key), password=PASSWORD).json()["key"] == traditional
+    old_mac = openssl("ec", "-aes128", *encrypt, stdin=key).replace(b"\n", b"\r")
+    assert convert(tls, old_mac, password=PASSWORD).json()["key"] == traditional
 
 
 def test_errors_name_the_cause(tls):
