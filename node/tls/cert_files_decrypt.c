@@ -188,10 +188,10 @@ int cert_files_decrypt(struct cert_files *files, const X509_ALGOR *algorithm,
 static int copy_password(char *out, int size, int is_writing UNUSED, void *password)
 {
     size_t len = strlen(password);
-    if (len > (size_t)size) {
+    if (len >= (size_t)size) {
         return -1;
     }
-    memcpy(out, password, len);
+    memcpy(out, password, len + 1);
     return (int)len;
 }
 
