@@ -180,6 +180,10 @@ const struct command commands[] = {
      OPTION_CURRENT | OPTION_NEXT | OPTION_REQUEST, 0, 0, cmd_ca,
      "Clients that trust this PEM accept the certificates of `expose --cluster-ca`. During a "
      "rotation it has two roots, of which Java and browsers import only the first."},
+    {"renew", HELP_SECURITY, "CERTIFICATE|HOST",
+     "Replace a certificate of ACME or the cluster CA now.", OPTION_NAMESPACE | OPTION_TIMEOUT, 1,
+     1, cmd_renew,
+     "The present certificate serves until the new one exists. `--timeout 0` does not wait."},
     {"tickets", HELP_SECURITY, "[rotate [--revoke]]",
      "List or rotate the keys of TLS session tickets.", OPTION_OUTPUT | OPTIONS_ACK | OPTION_REVOKE,
      0, 1, cmd_tickets, NULL},

@@ -24,6 +24,8 @@ static const struct special_option {
      "Update an existing Route and Backend, and keep their other fields."},
     {"expose", OPTION_TIMEOUT, "--timeout SPAN",
      "How long to wait for the certificate. Default: `5m`."},
+    {"renew", OPTION_TIMEOUT, "--timeout SPAN",
+     "How long to wait for the certificate. Default: `5m`."},
     {"create", OPTION_CERT, "--cert FILE", "The certificate and its intermediates, in any order."},
     {"create", OPTION_KEY, "--key FILE",
      "Its private key. Default: the one in the file of `--cert`."},

@@ -14,6 +14,10 @@ enum ca_key { CA_KEY_SIGNING, CA_KEY_NEXT, CA_KEYS };
 /* The record of the key, or NULL. Without a nextRoot, the next key is the signing one. */
 const json_t *cluster_ca_record(const struct acme *acme, enum ca_key key);
 
+/* When to replace a certificate that the current key has signed. 0: it has another chain. */
+uint64_t cluster_ca_renewal_time(const struct acme *acme, const char *chain,
+                                 const struct tls_cert_info *info);
+
 /* Pointers are valid until the Settings or the records change. */
 struct ca_issuer {
     const struct tls_intermediate *intermediate; /* NULL: the key's own root, or none */
