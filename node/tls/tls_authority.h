@@ -25,7 +25,7 @@ struct tls_leaf_spec {
     const char *curve; /* of the new key, such as "P-256"; NULL for RSA */
     size_t rsa_bits;
     const char *key; /* for tls_leaf_generate, instead of a new key; may be NULL */
-    int64_t end_s; /* Unix time that the certificate must not outlive; 0: none */
+    int64_t end_s;   /* Unix time that the certificate must not outlive; 0: none */
 };
 
 /* A new key and its signing request. Release both with mem_free. */

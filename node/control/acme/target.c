@@ -4,8 +4,8 @@
  */
 #include "node/base/host_address.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/intermediates.h"
 #include "node/control/acme/acme.h"
+#include "node/control/acme/intermediates.h"
 #include "node/control/acme/protocol.h"
 #include "proto/compat/unknown.h"
 #include "proto/selector.h"

@@ -145,6 +145,10 @@ def test_the_own_root_signs_until_clients_have_moved(node):
     until(lambda: handshake(node, "new.test", own), "the own root signs", 30)
     node.api.apply(authority(root=2, intermediates=chain), "?strict")
     until(lambda: handshake(node, "new.test", root.pem), "the intermediate signs", 30)
+    request = {"hosts": ["a.test", "b.test"], "keyType": "Rsa2048", "issuer": "cluster-ca"}
+    apply(node, {"kind": "Certificate", "metadata": {"name": "both"}, "spec": {"request": request}},
+          site("b", tls={"acme": False}))
+    until(lambda: handshake(node, "b.test", root.pem), "a requested Certificate has the chain", 60)
 
 
 FETCH = """class Fetch { public static void main(String[] words) throws Exception {
