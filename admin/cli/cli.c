@@ -47,10 +47,11 @@ const struct command commands[] = {
      "existing Route, and `--site` converts the host. On a site, TLS and the password of the path "
      "`/` belong to its Policy. Example: `skeinctl expose app.example.com 10.0.0.5:3000 --site "
      "--acme`"},
-    {"create", HELP_SECURITY, "certificate NAME --cert FILE --key FILE",
-     "Create a Certificate from PEM files.",
-     OPTIONS_CREATE | OPTION_CERT | OPTION_KEY | OPTION_CLIENT_CERT | OPTION_CLIENT_KEY, 2, 2,
-     cmd_create, "Each file may hold up to 1 MiB."},
+    {"create", HELP_SECURITY, "certificate NAME --cert FILE [--key FILE]",
+     "Create a Certificate from the files of a CA.",
+     OPTIONS_CREATE | OPTION_CERT | OPTION_KEY | OPTION_CLIENT_CERT | OPTION_CLIENT_KEY |
+         OPTION_PASSWORD_FILE,
+     2, 2, cmd_create, "A file may be PEM, DER, PKCS #7 or PKCS #12, and hold up to 1 MiB."},
     {"get", HELP_CORE, "KIND[,KIND...] [NAME...]", "List objects, or show the named ones.",
      OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_SELECTOR | OPTION_TROUBLED,
      0, ARGS_WORDS_MAX, cmd_get,
@@ -175,8 +176,10 @@ const struct command commands[] = {
      cmd_key,
      "`show` prints the current key of this machine's node, for `join` or for a backup. It reads "
      "local files and needs root. A rotation causes no downtime."},
-    {"ca", HELP_SECURITY, "", "Print the root certificate of the cluster CA.", 0, 0, 0, cmd_ca,
-     "Clients that trust this PEM accept the certificates of `expose --cluster-ca`."},
+    {"ca", HELP_SECURITY, "", "Print the root certificate of the cluster CA.",
+     OPTION_CURRENT | OPTION_NEXT | OPTION_REQUEST, 0, 0, cmd_ca,
+     "Clients that trust this PEM accept the certificates of `expose --cluster-ca`. During a "
+     "rotation it has two roots, of which Java and browsers import only the first."},
     {"renew", HELP_SECURITY, "CERTIFICATE|HOST",
      "Replace a certificate of ACME or the cluster CA now.", OPTION_NAMESPACE | OPTION_TIMEOUT, 1,
      1, cmd_renew,

@@ -35,5 +35,10 @@ void cluster_ca_check(struct faults *faults, const Skein__ClusterCa *ca)
     size_t mark = faults_enter(faults, "clusterCa");
     ca_names_check(faults, ca->names, ca->n_names);
     ca_namespaces_check(faults, ca->namespaces, ca->n_namespaces);
+    for (size_t i = 0; i < ca->n_intermediates; i++) {
+        size_t item = faults_enter_item(faults, "intermediates", i);
+        check_pem(faults, NULL, ca->intermediates[i], "CERTIFICATE");
+        faults_leave(faults, item);
+    }
     faults_leave(faults, mark);
 }

@@ -270,6 +270,7 @@ struct acme {
     struct acme_records records;
     const Skein__Acme *config;          /* borrowed from Settings; NULL if unset */
     const Skein__ClusterCa *cluster_ca; /* the same */
+    struct intermediate_cache *intermediates;
     char config_digest[ACME_DIGEST_SIZE];
     struct acme_issuer issuers[ACME_CAS_MAX];
     size_t issuer_count;

@@ -125,8 +125,8 @@ static bool has_requests(const struct acme *acme)
 const struct gossip_member *acme_signer(const struct acme *acme)
 {
     size_t skipped = 0;
-    return first_capable(acme, has_requests(acme) ? CAPABILITY_REQUESTED_CERTS : CAPABILITY_ISSUERS,
-                         &skipped);
+    bool is_new = has_requests(acme) || acme->cluster_ca->n_intermediates > 0;
+    return first_capable(acme, is_new ? CAPABILITY_REQUESTED_CERTS : CAPABILITY_ISSUERS, &skipped);
 }
 
 uint64_t acme_handovers_to_self(const struct acme *acme)

@@ -5,6 +5,7 @@
 #include "node/base/host_address.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme.h"
+#include "node/control/acme/intermediates.h"
 #include "node/control/acme/protocol.h"
 #include "proto/compat/unknown.h"
 #include "proto/selector.h"
@@ -45,7 +46,7 @@ static void plan_renewal(const struct acme *acme, struct acme_target *target,
 {
     target->issued_by = find_alternative(target->issuer, target->annotation);
     if (target->issuer == NULL && text_at_is(cluster_ca_root(acme), "id", target->annotation)) {
-        target->renew_ms = renewal_time(info, NULL);
+        target->renew_ms = cluster_ca_renewal_time(acme, chain, info);
     } else if (target->issued_by != NULL) {
         const json_t *renewal = json_object_get(acme->records.by_id, target->renewal_id);
         target->chain = chain;
