@@ -219,7 +219,7 @@ spec:
                               key: {"type": "string", "description": "The key in the Secret's data."}
                             required: ["name", "namespace", "key"]
                       crl:
-                        description: "Certificate revocation lists as PEM. Give text, or `secretKeyRef`."
+                        description: "Certificate revocation lists as PEM, up to 192 KiB. Give text, or `secretKeyRef`."
                         x-kubernetes-preserve-unknown-fields: true
                         properties:
                           secretKeyRef:
