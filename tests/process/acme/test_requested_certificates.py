@@ -247,6 +247,19 @@ def test_renew_replaces_a_certificate_without_a_gap(node, ca):
         assert result.returncode == 1 and message in result.stderr
 
 
+def test_losing_a_host_or_an_issuer_warns(node, ca, private):
+    configure(node, ca, issuers=[named("internal", private, "internal.test")])
+    apply(node, request("pair", "a.corp.test", "b.corp.test", issuer="cluster-ca"))
+    for document, words in (
+            (request("pair", "a.corp.test", issuer="cluster-ca"), "would lose a host"),
+            (request("pair", "*.corp.test", issuer="cluster-ca"), None),
+            (request("pair", "a.corp.test", "b.corp.test"), "may not trust"),
+            (settings(ca), "may publish them")):
+        result = node.ctl("apply", "--strict", "--dry-run", "-f", "-", stdin=json.dumps(document))
+        assert (words in result.stderr and result.returncode != 0) if words else result.returncode == 0, result.stderr
+    node.api.delete("certificates", "pair")
+
+
 @pytest.mark.parametrize("spec, message", [
     ({}, "spec.request.hosts"), ({"hosts": ["*"]}, "one label"), ({"hosts": ["a b"]}, "hosts[0]"),
     ({"hosts": ["a.test", "A.test"]}, "repeats"), ({"hosts": ["a.b.test", "*.b.test"]}, "overlaps"),

@@ -111,6 +111,7 @@ Route/site:
           requestDirectives: false, statuses: [200], purgeFrom: [127.0.0.0/8], tagHeader: X-Tags,
           key: {headers: [X-A], cookies: [a], query: [a], ignoreCookies: [b], ignoreHeaders: [X-B]}}
 - {cache: {key: {ignoreQuery: [a]}}, tls: {certificate: second, tickets: false, connectionGroup: set/name, offloaded: true}}
+- {host: "*.site.test", tls: {onDemand: {ask: {backend: spare, namespace: default, path: /ask, host: ask.test}, issuer: cluster-ca}}}
 - {tls: {insecure: Redirect, redirectStatus: 301, redirectPort: 444, acme: true, certificate: null}}
 - {tls: {termination: Reencrypt, destinationCa: $CA, serverName: a.site.test, verify: CaOnly, clusterCa: true,
          certificate: null}}
@@ -211,6 +212,7 @@ Listener/plain:
 
 Certificate/web:
 - {chain: $NEW_CHAIN, key: $NEW_KEY, ocsp: $NEW_OCSP}
+- {request: {hosts: ["*.site.test"], keyType: EcdsaP384, issuer: cluster-ca}} # the uploaded pair serves meanwhile
 - {also: [{chain: $RSA_CHAIN, key: $RSA_KEY, ocsp: $RSA_OCSP}]}
 
 AddressList/clients:
@@ -247,6 +249,8 @@ Settings/default:
            webhooks: [{name: a, url: $DIRECTORY, format: Text, authorization: secret, ca: $CA, severity: Critical, namespaces: [default]}]}
 - acme: # No route asks for a certificate, so the nodes contact none of these.
     directory: $DIRECTORY
+    issuers: [{name: corp, names: [corp.test], namespaces: [default], directory: $SECOND_DIRECTORY, ca: $CA, profile: tlsserver,
+               eab: {keyId: corp, hmacKey: AAAAAAAAAAAAAAAAAAAAAA}}]
     email: admin@site.test
     ca: $CA
     eab: {keyId: key, hmacKey: $HASH}
