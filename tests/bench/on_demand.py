@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """The time of a name's first handshake with on-demand TLS and Pebble, in a private network namespace. Needs root.
 
-    tests/bench/on_demand.py --caddy /usr/bin/caddy        # three Skein nodes, and then one Caddy
+    tests/bench/on_demand.py --caddy /opt/bin/caddy        # three Skein nodes, and then one Caddy
     tests/bench/on_demand.py --beside 10000 --flood 10000  # beside stored certificates, and during random names
 """
 
@@ -130,7 +130,7 @@ def run_caddy(options, folder, ca_file, ask):
     (home / "caddy.json").write_text(json.dumps({"admin": {"disabled": True}, "apps": {
         "http": {"servers": {"main": {"listen": ["192.0.2.1:443"], "tls_connection_policies": [{}]}}},
         "tls": {"automation": {"policies": [{"on_demand": True, "issuers": [issuer]}],
-                               "on_demand": {"ask": f"http://{ask.address}/"}}}}}))
+                               "on_demand": {"permission": {"module": "http", "endpoint": f"http://{ask.address}/"}}}}}}))
     with open(home / "log", "wb") as log, subprocess.Popen(
             [options.caddy, "run", "--config", "caddy.json"], cwd=home, env={"HOME": str(home)}, stderr=log) as caddy:
         try:
@@ -145,7 +145,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     for name, default in (("new", 15), ("beside", 0), ("flood", 0)):
         parser.add_argument(f"--{name}", type=int, default=default)
-    parser.add_argument("--caddy", help="the path of Caddy")
+    parser.add_argument("--caddy", help="the path of Caddy 2.8 or later")
     options = parser.parse_args()
     with private_network(), tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as stack:
         folder = Path(name)
