@@ -5,6 +5,7 @@
     tests/bench/control_loop.py --routes 500000 --bare --only start
     tests/bench/control_loop.py --routes 0 --bulk 5000 --only inherited --cases passwords
     tests/bench/control_loop.py --routes 0 --bulk 2000 4000 8000 --only one_host
+    tests/bench/control_loop.py --routes 0 --bulk 10000 --only site_hosts      # compare with own_hosts
 
 Each row has the client's latency with ack=all, and the longest turn on the node that got the write and on its peer,
 until both have settled. A turn is given as CPU time of the control thread, and as elapsed time. The last columns
@@ -211,6 +212,30 @@ class Bench:
             self.send(documents(*routes), "&delete=true")
             self.settle()
 
+    def own_hosts(self) -> None:
+        self.hosts(as_sites=False)
+
+    def site_hosts(self) -> None:
+        self.hosts(as_sites=True)
+
+    def hosts(self, as_sites: bool) -> None:
+        """What `expose --tls` writes for each host, without and with --site."""
+        fields = {"tls": {"termination": "Edge", "insecure": "Redirect"}, "forwarded": "Trusted"}
+
+        def exposed(i: int) -> list[Object]:
+            host = f"s{i}.default.test"
+            return [backend(host, f"127.1.{i // 250 % 250}.{i % 250 + 1}:9"),
+                    route(host, host, host, **({} if as_sites else fields)),
+                    *[named("Policy", host, {"skein.dev/site": "true"}, hosts=[host], route=fields)] * as_sites]
+
+        count = max(self.bulk_sizes)
+        batches = [documents(*(item for i in range(first, min(first + 1000, count)) for item in exposed(i)))
+                   for first in range(0, count, 1000)]
+        singles = [documents(*exposed(count + i)) for i in range(100)]
+        self.measure(f"Create {count} hosts, 1000 at a time", lambda: list(map(self.send, batches)))
+        self.measure("Create 100 more, one at a time", lambda: list(map(self.send, singles)))
+        self.start()
+
     def start(self) -> None:
         node, peer = self.cluster
         node.kill()
@@ -237,7 +262,8 @@ def main() -> None:
     parser.add_argument("--bare", action="store_true", help="all routes share one Backend, and load sooner")
     parser.add_argument("--bulk", type=int, nargs="+", default=[500, 5000], help="routes in one apply; at most 25,000")
     parts = ["shared", "grants", "shards", "bulk", "certificates", "endpoints", "start", "patterns"]
-    parser.add_argument("--only", nargs="+", choices=[*parts, "inherited", "one_host"], default=parts)
+    parser.add_argument("--only", nargs="+", choices=[*parts, "inherited", "one_host", "own_hosts", "site_hosts"],
+                        default=parts)
     parser.add_argument("--cases", nargs="+", choices=[*large_fields(""), *matches(0)], default=[],
                         help="for inherited and one_host; default: all")
     options = parser.parse_args()
