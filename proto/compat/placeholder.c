@@ -78,10 +78,11 @@ static void close_http(struct placeholder *self, Skein__RouteSpec *spec, bool ha
     spec->respond = &self->respond;
 }
 
-/* An older node refuses such a list, and a row has no room for a second copy. */
-static bool has_long_crl(const Skein__ClientAuth *auth)
+/* An older node fetches no list and refuses a long one, so it cannot tell who is revoked. */
+static bool has_newer_crl(const Skein__ClientAuth *auth)
 {
-    return auth != NULL && auth->crl != NULL && strlen(auth->crl) > PEM_MAX_BYTES;
+    return auth != NULL &&
+           (auth->n_crl_urls != 0 || (auth->crl != NULL && strlen(auth->crl) > PEM_MAX_BYTES));
 }
 
 /* Returns a copy that accepts no further certificate. */
@@ -93,11 +94,7 @@ static Skein__ClientAuth *restrict_clients(struct placeholder *self, const Skein
     if (is_unverified) {
         auth->policy = SKEIN__CLIENT_AUTH__POLICY__Optional;
     }
-    if ((from->has_verify_depth && !is_unverified) || has_long_crl(from)) {
-        auth->ca = unconst(placeholder_unused_ca);
-        auth->crl = NULL;
-    }
-    if (from->n_crl_urls != 0) { /* an older node would admit revoked clients */
+    if ((from->has_verify_depth && !is_unverified) || has_newer_crl(from)) {
         auth->ca = unconst(placeholder_unused_ca);
         auth->crl = NULL;
         auth->n_crl_urls = 0;
@@ -180,7 +177,7 @@ static void make_settings(struct placeholder *self, const struct object_message 
     if (header_secrets_exist(&original->base)) {
         spec->headers = NULL;
     }
-    if (spec->tls != NULL && has_long_crl(spec->tls->client_auth)) {
+    if (spec->tls != NULL && has_newer_crl(spec->tls->client_auth)) {
         self->settings_tls = *spec->tls;
         self->settings_tls.client_auth = restrict_clients(self, spec->tls->client_auth);
         spec->tls = &self->settings_tls;

@@ -4,6 +4,9 @@ import pytest
 
 from support import releases
 from support.api import backend, documents, policy, route
+from support.pooled import FAILURES, HttpClient
+from support.ports import free_port
+from support.site import Site
 from support.wait import until
 from support.x509 import crl, issue
 
@@ -39,3 +42,32 @@ def test_an_older_member_that_joins_later_grants_no_more_access(make_cluster, ma
     assert "more than 65536 bytes" in new.api.apply(revoking("other"), expect=422).text
     new.api.apply(documents(policy("s1", {"forwarded": "Trusted"}, hosts=["s1.test"])))
     assert old.get("s1.test").status == 200
+
+
+def test_an_older_member_admits_no_client_whose_list_it_cannot_fetch(make_site):
+    site = make_site(Site, size=2, start=False)
+    new, old = site.nodes
+    site.start_owner()
+    root = issue("root")
+    ann = issue("ann", root)
+    auth = {"policy": "Required", "ca": root.pem, "crl": crl(root)}
+
+    def fixed(name, host, path="/", **tls):
+        return {"kind": "Route", "metadata": {"name": name},
+                "spec": {"host": host, "path": path, "respond": {"body": "ok"}, "tls": {"termination": "Edge", **tls}}}
+
+    def admits(node, host, path="/"):
+        try:
+            client = HttpClient(("127.0.0.1", node.https_port), "h1", host, identity=ann, path=path)
+            return site.closing(client).ask() == 200
+        except FAILURES:
+            return False
+
+    fetching = {**auth, "crlUrls": [f"http://127.0.0.1:{free_port()}/list"]}
+    new.api.apply(documents(fixed("fetched", "fetched.test", clientAuth=fetching), fixed("other", "fetched.test", "/a"),
+                            fixed("stored", "stored.test", clientAuth=auth)))
+    assert admits(new, "fetched.test") and admits(new, "fetched.test", "/a")
+    old.program = releases.skeind_of(releases.FIFTH)
+    old.start([new.gossip_address], ("--listen.https", f"127.0.0.1:{old.https_port}")).wait_ready()
+    until(lambda: admits(old, "stored.test"), "the older node serves")
+    assert not admits(old, "fetched.test") and not admits(old, "fetched.test", "/a")
