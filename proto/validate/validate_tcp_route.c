@@ -110,6 +110,7 @@ static void check_tcp_tls(struct faults *faults, const Skein__RouteTls *tls)
                  "in a TcpRoute; name a Certificate with spec.request instead");
     check_absent(faults, "acme", tls->has_acme,
                  "in a TcpRoute, which has no host; name a Certificate with spec.request");
+    check_absent(faults, "onDemand", tls->on_demand != NULL, "in a TcpRoute, which has no host");
     bool custom = tls->profile == SKEIN__TLS_PROFILE__Custom;
     const char *why = "unless profile is Custom";
     check_absent(faults, "minVersion", !custom && tls->min_version != NULL, why);

@@ -127,6 +127,7 @@ def run_caddy(options, folder, ca_file, ask):
     home = folder / "caddy"
     home.mkdir()
     issuer = {"module": "acme", "ca": DIRECTORY, "trusted_roots_pem_files": [str(ca_file)]}
+    permission = {"module": "http", "endpoint": f"http://{ask.address}/"}
     (home / "caddy.json").write_text(json.dumps({"admin": {"disabled": True}, "apps": {
         "http": {"servers": {"main": {"listen": ["192.0.2.1:443"], "tls_connection_policies": [{}]}}},
         "tls": {"automation": {"policies": [{"on_demand": True, "issuers": [issuer]}],

@@ -41,10 +41,11 @@ static bool replace_text(char **stored, const char *text)
 static const struct intermediate_cache *current_cache(const struct acme *acme)
 {
     const Skein__ClusterCa *config = acme->cluster_ca;
-    if (acme->intermediates == NULL) {
-        ((struct acme *)unconst(acme))->intermediates = mem_new(sizeof(struct intermediate_cache));
-    }
     struct intermediate_cache *cache = acme->intermediates;
+    if (cache == NULL) {
+        cache = mem_new(sizeof(*cache));
+        ((struct acme *)unconst(acme))->intermediates = cache;
+    }
     for (size_t i = 0; i < INTERMEDIATES_MAX; i++) {
         struct listed_intermediate *entry = &cache->listed[i];
         if (replace_text(&entry->source,
