@@ -102,8 +102,9 @@ static void on_progress(void *arg);
 static void publish_shard_list(struct controller *self)
 {
     const struct inputs *inputs = &self->ledger.inputs;
-    bool knows_shards = (inputs->listed & sources_kind_bit("Shard")) != 0 &&
-                        time_mono_ms() >= inputs->gathers_until_ms + SHARD_REPLACEMENT_MS;
+    bool is_recent = time_mono_ms() < inputs->gathers_until_ms + SHARD_REPLACEMENT_MS;
+    bool knows_shards = (inputs->listed & sources_kind_bit("Shard")) != 0 && !is_recent;
+    self->ledger.keeps_shards = is_recent && self->addresses.options->model.is_named;
     if (knows_shards != self->knows_shards) {
         self->ledger.shards_changed = true;
         self->ledger.retry_ms = 0; /* the nodes may have refused to delete it */

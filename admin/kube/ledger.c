@@ -600,6 +600,11 @@ static bool differs(const struct entry *entry)
     return entry->desired != entry->assumed && !entry->is_foreign && !entry->is_blocked;
 }
 
+static bool awaits_successor(const struct ledger *ledger, const struct entry *entry)
+{
+    return ledger->keeps_shards && entry->document == NULL && is_named(entry->kind, "Shard");
+}
+
 static bool is_unused(const struct entry *entry)
 {
     return entry->desired == 0 && entry->assumed == 0 && entry->observed == 0 &&
@@ -637,7 +642,7 @@ void ledger_maintain(struct ledger *ledger, bool all, uint64_t now)
         ledger->problem_count += has_problem(entry);
         if (differs(entry) && is_held(ledger, entry)) {
             ledger->held_count++;
-        } else if (differs(entry)) {
+        } else if (differs(entry) && !awaits_successor(ledger, entry)) {
             add_to(ledger->dirty, entry);
         }
         if (is_unused(entry)) {
@@ -682,7 +687,8 @@ struct entry **ledger_plan(struct ledger *ledger, size_t *ret_count)
         json_object_foreach(ledger->dirty, id, unused)
         {
             struct entry *entry = ledger_find(ledger, id);
-            if (phase_of(entry) == phase && differs(entry) && !is_held(ledger, entry)) {
+            if (phase_of(entry) == phase && differs(entry) && !is_held(ledger, entry) &&
+                !awaits_successor(ledger, entry)) {
                 plan[(*ret_count)++] = entry;
             }
         }

@@ -126,6 +126,7 @@ struct ledger {
     json_t *displaced; /* group -> the namespace that owned its host before a change of Shards */
     uint64_t displaced_until_ms;
     bool shards_changed; /* since the last translation */
+    bool keeps_shards;   /* the deletion of one must wait, because another may replace it */
     json_t *dirty;       /* ids that may need a write */
     json_t *unreported;  /* ids whose problem the model has to hear of */
     json_t *unadmitted;  /* ids that have a reason */

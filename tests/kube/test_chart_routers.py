@@ -193,6 +193,7 @@ def test_only_the_holders_of_addresses_get_capabilities():
     ("routerName=Inner", "routerName"), ("routerName=a,controller.args={--router-name=b}", "excludes --router-name"),
     ("routerName=a,controller.args={--lease=a/b}", "excludes --lease"),
     (f"routerName=internal,{INTERNAL}", "class internal appears twice"),
+    ("shards.a.addresses={10.0.0.1:80}", "10.0.0.1:80"), ("controller.canonicalHostname=10.0.0.300", "canonical"),
     ("shards.a.adresses={192.0.2.1}", "adresses"), ("gatewayClass.controllerName=skein.dev/ingress", "controllerName"),
     ("watchNamespaces={a,a}", "watchNamespaces"), ("watchNamespaces={a},controller.configMap=b/c", "b/c is outside"),
     ("watchNamespaces={a},shards.a.defaultCertificate=b/c", "b/c is outside"), ("openshift.enable=true", "enable")])

@@ -2,6 +2,7 @@
 
 import socket
 import ssl
+import time
 
 import pytest
 
@@ -117,11 +118,12 @@ def test_an_address_of_unknown_nodes_stays_only_if_every_shard_refuses(kube, sha
     objects.expect((item, ["2001:db8::1", "10.0.0.1"]))
     objects.apply(two_shards(shared, annotations={"skein.dev/addresses": "10.0.0.300, 10.0.0.5"})[0])
     objects.expect((item, ["10.0.0.5"]))
+    objects.wait_condition(gold, "Degraded", '"10.0.0.300" is left out')
 
     for name, value in (("addresses", "Gold.test"), ("addresses", "10.0.0.300"), ("adresses", "gold.test"),
                         ("publish-service", "none"), ("default-certificate", f"{ns}/none"), ("router-name", "a b")):
         objects.apply(two_shards(shared, annotations={f"skein.dev/{name}": value})[0])
-        objects.wait_condition(gold, "Degraded", name if name == "adresses" else f'but is "{value}"')
+        objects.wait_condition(gold, "Degraded", name if name == "adresses" else f'"{value}"')
     objects.apply(two_shards(shared, nodeSelector="group=glod")[0])
     objects.wait_condition(gold, "Degraded", "no node matches")
 
@@ -157,15 +159,20 @@ def test_a_host_stays_with_its_namespace_while_shards_are_edited(kube, shared, n
     kube.delete("Route", "rival", rival["metadata"]["namespace"])
 
 
-def test_renaming_a_shard_keeps_its_hosts(kube, shared, ns, make_ns, objects):
+@pytest.mark.parametrize("restarts", [False, True])
+def test_renaming_a_shard_keeps_its_hosts(kube, shared, ns, make_ns, objects, restarts):
     gold, rest = two_shards(shared)
     objects.apply(gold, rest, labelled(route(ns, "own", "host.test")))
     shared.restart(*named("skein"))
     shared.expect({"host.test": 200}, node=1)
     rival = objects.apply(route(make_ns(), "rival", "host.test", to="none"))
     objects.wait_event(rival, "HostAlreadyClaimed")
+    if restarts:
+        shared.controller.stop()
     kube.delete("Shard", "gold")
     objects.apply({**gold, "metadata": {**gold["metadata"], "name": "silver"}})
+    if restarts:
+        shared.restart()
     node, seen = shared.tier[1], set()
 
     def is_renamed():
@@ -176,6 +183,30 @@ def test_renaming_a_shard_keeps_its_hosts(kube, shared, ns, make_ns, objects):
     objects.assert_settled([rival], shared)
     assert is_renamed() and seen == {200}
     kube.delete("Route", "rival", rival["metadata"]["namespace"])
+
+
+def test_the_last_shard_waits_for_a_successor(kube, shared, ns, objects):
+    objects.apply(shared.own("Shard", "only"), route(ns, "own", "host.test"))
+    shared.restart(*named("skein"), "--require-shard")
+    shared.expect({"host.test": 200})
+    began = time.monotonic()
+    kube.delete("Shard", "only")
+    shared.expect({"host.test": 404})
+    assert time.monotonic() - began >= 2
+
+
+def test_an_ingress_loses_its_address_if_its_shard_went_during_a_restart(kube, shared, ns, objects):
+    item = objects.apply(shared.own("Shard", "gold", routeSelector="plan=gold"),
+                         shared.own("Shard", "rest", routeSelector="plan!=gold"), *shared.classes("own"),
+                         labelled(ingress(ns, "web", "web.test", class_name="own")))
+    shared.restart(*named("skein"), f"--address={MAIN}", "--require-shard")
+    objects.expect((item, [MAIN]))
+    assert not [event for event in kube.list("Event", ns) if event["reason"] == "NoShard"]
+    shared.controller.stop()
+    kube.delete("Shard", "gold")
+    shared.restart()
+    objects.expect((item, []))
+    objects.wait_event(item, "NoShard")
 
 
 @pytest.mark.parametrize("mode", ["Refuse", "Forward"])

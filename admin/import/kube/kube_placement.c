@@ -230,21 +230,25 @@ static void read_addresses(const struct source *shard, struct source *object, js
     }
     json_t *given = kube_list(kube, kube_annotation_text(shard, "skein.dev/addresses"));
     json_t *valid = json_array();
+    const char *wrong = NULL;
     KUBE_EACH(address, given)
     {
         if (json_array_size(valid) < ADDRESSES_MAX &&
             (gateway_is_ip(text_of(address)) || is_host_name(text_of(address)))) {
             (void)json_array_append(valid, address);
+        } else if (wrong == NULL) {
+            wrong = text_of(address);
         }
     }
-    bool is_valid = json_array_size(valid) == json_array_size(given);
     if (json_array_size(given) > 0) {
         kube_set(placement, "addresses", json_incref(valid));
     }
     json_decref(valid);
-    if (!is_valid) {
-        report_annotation(shard, object, "skein.dev/addresses",
-                          "must be up to 16 IP addresses or lower-case host names");
+    if (wrong != NULL) {
+        kube_report_as(object, "Warning", KUBE_NOTE, NULL,
+                       "skein.dev/addresses takes up to 16 IP addresses or lower-case host names, "
+                       "so \"%.200s\" is left out",
+                       wrong);
     }
 }
 
@@ -290,14 +294,15 @@ static void check_nodes(const struct source *shard, struct source *object)
 
 /*
  * The nodes keep a Shard while it is the only one of some route. A named router therefore stops
- * selecting with a deleted Shard, which removes those routes first.
+ * selecting with a deleted Shard, which removes those routes first. A Shard that is not stored yet
+ * may be its successor.
  */
 static bool is_deleted(const struct source *shard, const struct source *object)
 {
     struct kube *kube = shard->kube;
     return kube->options.is_named && object->object == NULL &&
            text_is(kube_label_of(shard->object, OWNER_LABEL), kube->options.managed_by) &&
-           graph_value(kube->graph, KNOWN_KEY) != NULL;
+           graph_value(kube->graph, KNOWN_KEY) != NULL && !kube_has_pending_shards(kube);
 }
 
 void kube_stored_shard_task(struct kube *kube, const char *id)
@@ -357,9 +362,14 @@ const char *kube_gateway_shard(const struct source *gateway)
     return text_of(json_array_get(names, 0));
 }
 
+bool kube_has_pending_shards(struct kube *kube)
+{
+    return graph_count(kube->graph, "pending shards") > 0;
+}
+
 bool kube_awaits_shards(struct kube *kube)
 {
-    return graph_count(kube->graph, "pending shards") > 0 ||
+    return kube_has_pending_shards(kube) ||
            (kube->options.requires_shard && graph_count(kube->graph, "shards") == 0);
 }
 
@@ -416,7 +426,7 @@ static void report_addresses(const struct report *report, const json_t *names)
                 kube_printf(kube,
                             "no known address leads only to the nodes of Shard %s; check its "
                             "nodeSelector, give those nodes a Service or a VirtualAddress, "
-                            "or give the Shard the annotation skein.dev/addresses",
+                            "or list valid addresses in the Shard's skein.dev/addresses",
                             text_of(name)));
         }
     }

@@ -73,6 +73,8 @@ json_t *kube_service_addresses(struct kube *kube, const char *reference);
 const char *kube_gateway_shard(const struct source *gateway);
 /* Why the Shards of a route do not fit those of a Gateway, or NULL. */
 const char *kube_shard_mismatch(const struct source *route, const char *gateway);
+/* Whether Kubernetes has a Shard that the nodes have neither stored nor refused. */
+bool kube_has_pending_shards(struct kube *kube);
 /* Whether a Shard is expected that the nodes do not have yet. */
 bool kube_awaits_shards(struct kube *kube);
 /* Adds the addresses and the problems that follow from the Shards of the report's source. */

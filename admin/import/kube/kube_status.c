@@ -7,6 +7,7 @@
  *   wonOn, lostOn  the parents on which it has, or has lost, a host
  *   routes     ids of an Ingress's Routes -> whether Skein already serves their host
  *   lost       ids of refused Routes -> whether they lost a claim in Skein
+ *   unselected  no Shard of a named router selects an Ingress of its class
  *   leftToRoutes  OpenShift's Routes take the place of an Ingress
  *   addresses  an Ingress's own addresses        lostListeners  name -> why it lost its hostname
  *
@@ -162,7 +163,8 @@ static bool has_lost_all_routes(const struct report *report)
     return routes != NULL;
 }
 
-/* The addresses carry no owner, so they are removed only if this process has served the Ingress. */
+/* The addresses carry no owner. They are removed only if this process has served the Ingress, or if
+ * they are those of a named router whose Shards no longer select it. */
 static void ingress_status(const struct report *report, json_t *status)
 {
     struct kube *kube = report->source.kube;
@@ -194,9 +196,11 @@ static void ingress_status(const struct report *report, json_t *status)
     /* The watch may deliver our own write late, so only the removal of the addresses ends this. */
     memo->served = ours || (memo->served && (equal || !memo->had_addresses));
     memo->had_addresses = equal;
+    bool is_stale = (memo->served && equal) ||
+                    (value_at(report->facts, "unselected") != NULL && json_equal(old, entries));
     if (shown && json_array_size(entries) > 0) {
         kube_set(status, "loadBalancer.ingress", json_incref(entries));
-    } else if (json_array_size(old) > 0 && (shown ? addresses != NULL : memo->served && equal)) {
+    } else if (json_array_size(old) > 0 && (shown ? addresses != NULL : is_stale)) {
         kube_set(status, "loadBalancer.ingress", json_array());
     }
 }

@@ -177,6 +177,18 @@ static json_t *class_addresses(struct kube *kube, const json_t *plan)
     return kube_service_addresses(kube, text_at(plan, "service"));
 }
 
+static void report_no_shard(struct source *source)
+{
+    struct kube *kube = source->kube;
+    if (kube_has_pending_shards(kube)) {
+        return;
+    }
+    kube_set(kube_status_fact(source), "unselected", kube->options.is_named ? json_true() : NULL);
+    kube_report_as(source, "NoShard", KUBE_NOTE, NULL,
+                   "the router %s does not serve it, because none of its Shards selects it",
+                   kube->options.router_name);
+}
+
 bool ingress_is_ours(struct source *source)
 {
     struct kube *kube = source->kube;
@@ -188,9 +200,7 @@ bool ingress_is_ours(struct source *source)
         return false;
     }
     if (kube_shard_domain(source) == NULL) {
-        kube_report_as(source, "NoShard", KUBE_NOTE, NULL,
-                       "the router %s does not serve it, because none of its Shards selects it",
-                       kube->options.router_name);
+        report_no_shard(source);
         return false;
     }
     kube_check_own_annotations(source, kube_find(kube, "IngressClass", "", name),
