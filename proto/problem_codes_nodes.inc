@@ -116,8 +116,8 @@ X(DnsProviderFailing, DnsProviderFailing, WARNING, PROBLEM_IS_EVIDENT,
   "A DNS provider of `Settings.acme` does not add or remove TXT records.",
   "Check its server and credentials, or the program of `acme.dnsCommand`.")
 X(OrderFailing, OrderFailing, WARNING, PROBLEM_IS_EVIDENT,
-  "The order of a certificate for a route fails.",
-  "Point the host's DNS records at the cluster, and open ports 80 and 443 to the CA.")
+  "The order of a certificate for a route or a request fails.",
+  "Repair what the message names. For a failed validation, point the host's DNS records at the cluster, and open ports 80 and 443 to the CA.")
 X(SignInFailing, SignInFailing, WARNING, 0,
   "An OpenID provider does not respond, or rejects the client. Other failures are a notice.",
   "Check the provider, the nodes' way to it, and `auth.oidc` of the route.")

@@ -150,7 +150,8 @@ int tls_crl_read(const void *bytes, size_t len, const struct tls_client_trust *t
                      crl->size, (int)TLS_CRL_BYTES_MAX);
     } else if (!crl->has_signer) {
         rc = err_set(err, RC_INVALID,
-                     "no certificate in `ca` that may sign CRLs has signed the list of %.100s",
+                     "no certificate in `ca` that may sign CRLs has signed the list of %.100s; "
+                     "if that is an intermediate, add it to `ca`",
                      crl->issuer);
     } else if (crl->defect != NULL) {
         rc = err_set(err, RC_INVALID, "the list %s", crl->defect);

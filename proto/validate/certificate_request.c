@@ -58,7 +58,7 @@ static const char *select_by_name(const Skein__Acme *acme, const char *namespace
         if (!admits(issuer, namespace_)) {
             return "the issuer's entry in Settings.acme.issuers does not list this namespace";
         }
-        return rank_of(issuer, host) == 0
+        return host != NULL && rank_of(issuer, host) == 0
                    ? "the issuer's entry in Settings.acme.issuers does not cover this host"
                    : NULL;
     }
@@ -77,7 +77,7 @@ const char *acme_issuer_select(const Skein__Acme *acme, const char *namespace_, 
         return select_by_name(acme, namespace_, host, wanted, ret_number);
     }
     size_t best = 0;
-    for (size_t i = 0; i < acme->n_issuers; i++) {
+    for (size_t i = 0; host != NULL && i < acme->n_issuers; i++) {
         size_t rank = rank_of(acme->issuers[i], host);
         best = MAX(best, rank);
     }
@@ -105,7 +105,7 @@ const char *issuer_denial(const Skein__SettingsSpec *settings, const char *names
     const Skein__Acme *acme = settings != NULL ? settings->acme : NULL;
     size_t number = 0;
     const char *denial = acme_issuer_select(acme, namespace_, host, issuer, &number);
-    if (acme != NULL && denial == NULL && acme_dns_is_required(acme, host)) {
+    if (acme != NULL && denial == NULL && host != NULL && acme_dns_is_required(acme, host)) {
         (void)acme_dns_select(acme, namespace_, host, &denial);
     }
     return denial;

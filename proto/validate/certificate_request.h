@@ -30,7 +30,7 @@ const char *acme_issuer_select(const Skein__Acme *acme, const char *namespace_, 
                                const char *wanted, size_t *ret_number);
 
 /* Returns why Settings, which may be NULL, allow no certificate for the host (static), or NULL.
- * `issuer` may also name the cluster CA. */
+ * `issuer` may also name the cluster CA. A NULL host stands for any that the issuer covers. */
 const char *issuer_denial(const Skein__SettingsSpec *settings, const char *namespace_,
                           const char *host, const char *issuer);
 

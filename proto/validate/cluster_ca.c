@@ -14,7 +14,7 @@ const char *cluster_ca_denial(const Skein__ClusterCa *ca, const char *namespace_
     if (!ca_namespaces_admit(ca->namespaces, ca->n_namespaces, namespace_)) {
         return "Settings.clusterCa.namespaces does not have this namespace";
     }
-    if (ca_names_rank(ca->names, ca->n_names, host) == 0) {
+    if (host != NULL && ca_names_rank(ca->names, ca->n_names, host) == 0) {
         return "Settings.clusterCa.names does not cover this host";
     }
     return NULL;

@@ -10,7 +10,8 @@
 /* An issued Certificate has this text, a slash and the id of the root in ACME_ANNOTATION. */
 #define CLUSTER_CA_ISSUER "cluster-ca"
 
-/* Returns why a namespace gets no certificate for a canonical host (static), or NULL. */
+/* Returns why a namespace gets no certificate for a canonical host (static), or NULL. A NULL host
+ * stands for any that the CA covers. */
 const char *cluster_ca_denial(const Skein__ClusterCa *ca, const char *namespace_, const char *host);
 
 void cluster_ca_normalise(Skein__ClusterCa *ca);

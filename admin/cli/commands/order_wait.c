@@ -28,7 +28,15 @@ static int judge_order(struct cli *cli, const struct order_watch *watch, const j
     const char *state = text_at(acme, "state");
     const char *host = watch->host;
     bool renews = watch->replaced != NULL;
-    const char *outcome = renews ? "the present certificate stays" : "the route is stored";
+    const char *outcome = !renews                      ? "the route is stored"
+                          : watch->replaced[0] != '\0' ? "the present certificate stays"
+                                                       : "the request is stored";
+    if (renews && acme == NULL) {
+        return cli_fail(cli, CLI_REFUSED,
+                        "%s, but the cluster no longer renews it: its route is gone, or the `ask` "
+                        "Backend has refused its name",
+                        outcome);
+    }
     if (strcmp(state, "Issued") == 0 &&
         !(renews && text_at_is(object, "status.fingerprint", watch->replaced))) {
         (void)fprintf(cli_is_text(cli) ? cli->out : cli->err,

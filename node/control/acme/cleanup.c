@@ -8,6 +8,8 @@
 #include "node/control/acme/dns01.h"
 #include "node/control/acme/job.h"
 #include "node/control/acme/schedule.h"
+#include "node/control/compile/admission.h"
+#include "node/control/ondemand/on_demand.h"
 
 enum { DEFAULT_RETAIN_MS = 7 * 24 * 3600 * 1000, BATCH_MAX = 32 };
 enum { ISSUED_RETAIN_MS = 5000 /* the request may arrive after its certificate */ };
@@ -38,7 +40,9 @@ static bool delete_certificate(struct acme *acme, const json_t *record)
     }
     struct err_info err = {0};
     const char *host = text_at(record, "host");
-    if (!acme_certificate_is_used(control->routing, object, host) &&
+    const char *approver = on_demand_route_of(control, host);
+    if ((approver == NULL || !admission_same_namespace(approver, id)) &&
+        !acme_certificate_is_used(control->routing, object, host) &&
         (host[0] != '*' ||
          !wildcard_is_used(acme->wildcards, text_at(record, "namespace"), host)) &&
         control->ops->commit(control, &change, 1,

@@ -230,32 +230,33 @@ static void report_request(const struct acme *acme, const struct object *object)
 static void report_generated(const struct acme *acme, const struct object *object)
 {
     Skein__CertificateStatus *status = (Skein__CertificateStatus *)object->message->status;
-    struct acme_target target;
+    const char *namespace_ = object->message->metadata->namespace_;
     struct addr address;
     for (size_t i = 0; i < status->n_names && status->acme == NULL; i++) {
         const char *name = status->names[i];
         bool is_ipv6 =
             strchr(name, ':') != NULL && addr_parse_ip(name, strlen(name), &address) == RC_OK;
         char *host = is_ipv6 ? mem_printf("[%s]", name) : mem_strdup(name);
-        if (acme_host_target(acme, host, object->message->metadata->namespace_, &target) &&
-            strcmp(target.certificate_id, object->id) == 0) {
+        struct acme_target target = {0};
+        if (acme_host_target(acme, host, namespace_, &target)
+                ? strcmp(target.certificate_id, object->id) == 0
+                : target.denial != NULL && strcmp(target.namespace_, namespace_) == 0) {
             status->acme = target_status(acme, &target);
         }
         mem_free(host);
     }
 }
 
-static void report_demand(const struct acme *acme, const struct object *route)
+/* Sums up a route's entry in `demand_errors` (mem_free). Returns NULL if it has none. */
+static char *describe_demand(json_t *errors)
 {
-    json_t *errors = json_object_get(acme->demand_errors, route->id);
     void *first = json_object_iter(errors);
-    if (first != NULL) {
-        status_warn(
-            route,
-            mem_printf("on demand: orders for approved names fail (%zu), such as that for %s: %s",
-                       json_object_size(errors), json_object_iter_key(first),
-                       text_of(json_object_iter_value(first))));
-    }
+    return first != NULL
+               ? mem_printf(
+                     "on demand: orders for approved names fail (%zu), such as that for %s: %.300s",
+                     json_object_size(errors), json_object_iter_key(first),
+                     text_of(json_object_iter_value(first)))
+               : NULL;
 }
 
 struct txt_summary {
@@ -388,7 +389,7 @@ void acme_status(const void *self, const struct object *object)
         if (acme_route_find(acme, object->id) != NULL) {
             report_route(acme, object);
         }
-        report_demand(acme, object);
+        status_warn(object, describe_demand(json_object_get(acme->demand_errors, object->id)));
     } else if (certificate_request_of(object) != NULL) {
         report_request(acme, object);
     } else if (acme_issuer(object) != NULL) {
@@ -491,6 +492,21 @@ static void find_failing_routes(const struct acme *acme, struct findings *findin
     }
 }
 
+/* One problem for each route, because customers leave without notice. */
+static void find_failing_demand(const struct acme *acme, struct findings *findings)
+{
+    const char *id;
+    json_t *errors;
+    json_object_foreach(acme->demand_errors, id, errors)
+    {
+        const struct problem_finding finding = {
+            .code = PROBLEM_OrderFailing, .kind = "Route", .subject = id};
+        char *text = describe_demand(errors);
+        findings_add(findings, &finding, "%s", text);
+        mem_free(text);
+    }
+}
+
 static void find_intermediate(void *findings, const char *text)
 {
     const struct problem_finding finding = {
@@ -515,6 +531,7 @@ void acme_problems(void *self, struct findings *findings)
         }
     }
     find_failing_routes(acme, findings);
+    find_failing_demand(acme, findings);
     if (acme->cluster_ca != NULL) {
         intermediates_warn(acme, find_intermediate, findings);
     }

@@ -332,6 +332,11 @@ static void explain_certificate(struct explanation *explanation, const struct qu
     if (shown.fault == CERTIFICATE_FITS) {
         return;
     }
+    if (host_on_demand_route(route->host) != NULL) {
+        explain_step(explanation, "the name has no valid certificate; a handshake gets one if "
+                                  "the `ask` Backend approves it, and otherwise fails");
+        return;
+    }
     struct shown_certificate visible = shown;
     visible.is_of_namespace = json_object_get(explanation->json, "certificate") != NULL;
     char *fault = shown_certificate_fault(&visible, question->host);

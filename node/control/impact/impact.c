@@ -50,7 +50,8 @@ struct verdict {
     bool denies_plain;
     bool bad_certificate;
     struct served_certificates certificates;
-    const char *missing_ca; /* the part of Settings that its automatic certificate lacks */
+    bool is_on_demand;
+    const char *missing_ca; /* what the renewal of its automatic certificate lacks */
 };
 
 /* What the slices of one prediction have found so far. */
@@ -206,6 +207,32 @@ static const char *listener_outage(const struct route *route)
                : NULL;
 }
 
+/* `ask` is the Backend of tls.onDemand, or NULL. */
+static const char *missing_ca(const Skein__SettingsSpec *settings, const struct route *route,
+                              const struct pool *ask)
+{
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
+    const char *namespace_ = route_object(route)->message->metadata->namespace_;
+    const char *host = route->host->name;
+    if (tls == NULL) {
+        return NULL;
+    }
+    if (tls->acme && (settings == NULL || settings->acme == NULL)) {
+        return "Settings.acme";
+    }
+    if (tls->cluster_ca && issuer_denial(settings, namespace_, host, CLUSTER_CA_ISSUER) != NULL) {
+        return "its host and namespace in Settings.clusterCa";
+    }
+    if (ask == NULL) {
+        return NULL;
+    }
+    const char *domain = host[1] != '\0' ? host + strspn(host, "*.") : NULL;
+    if (issuer_denial(settings, namespace_, domain, tls->on_demand->issuer) != NULL) {
+        return "an issuer in Settings for tls.onDemand";
+    }
+    return pool_is_usable(ask) ? NULL : "a usable Backend for tls.onDemand.ask";
+}
+
 static struct verdict judge_route(const struct routing *routing, const struct route *route)
 {
     const Skein__RouteSpec *spec = route_spec(route_object(route));
@@ -221,11 +248,13 @@ static struct verdict judge_route(const struct routing *routing, const struct ro
             judge_fallback(&verdict, route, route->pools[route->target_count + i]);
         }
     }
+    const struct pool *ask = NULL;
     for (size_t i = spec->n_mirrors; i < services.count; i++) {
         const char *name = services.targets[i]->backend;
         bool is_optional_waf = spec->waf != NULL && name == spec->waf->backend &&
                                (!waf_blocks(spec->waf) || spec->waf->fail_open);
         bool is_ask = route_ask(spec) != NULL && name == route_ask(spec)->backend;
+        ask = is_ask ? route->pools[route->target_count + i] : ask;
         if (!is_optional_waf && !is_ask &&
             (spec->fallback == NULL || name != spec->fallback->backend) &&
             (spec->error_backend == NULL || name != spec->error_backend->backend)) {
@@ -246,15 +275,8 @@ static struct verdict judge_route(const struct routing *routing, const struct ro
         verdict.outage = "spec.auth would have no user or key, so every request would get 401";
     }
     judge_shards(&verdict, routing, route->mask);
-    const Skein__SettingsSpec *settings = settings_spec_of(routing);
-    if (spec->tls != NULL && spec->tls->acme && (settings == NULL || settings->acme == NULL)) {
-        verdict.missing_ca = "Settings.acme";
-    } else if (spec->tls != NULL && spec->tls->cluster_ca &&
-               cluster_ca_denial(settings != NULL ? settings->cluster_ca : NULL,
-                                 route_object(route)->message->metadata->namespace_,
-                                 host->name) != NULL) {
-        verdict.missing_ca = "its host and namespace in Settings.clusterCa";
-    }
+    verdict.is_on_demand = ask != NULL;
+    verdict.missing_ca = missing_ca(settings_spec_of(routing), route, ask);
     verdict.has_tls = has_tls(spec->tls);
     if ((route_protocols(route) & BUILTIN_HTTP) != 0) {
         verdict.denies_plain =
@@ -335,7 +357,8 @@ static char *regression(struct verdict before, struct verdict after)
     if (before.serves_plain && after.denies_plain) {
         return mem_strdup("plain HTTP would get 404; set tls.insecure to Redirect or Allow");
     }
-    return after.missing_ca != NULL && before.missing_ca == NULL && !before.bad_certificate
+    return after.missing_ca != NULL && before.missing_ca == NULL &&
+                   (!before.bad_certificate || before.is_on_demand)
                ? mem_printf("without %s, the certificate would expire", after.missing_ca)
                : NULL;
 }
@@ -997,6 +1020,22 @@ static void assess_client_certificates(void *state)
     losses_from_client_certificates(&assessment->losses, &assessment->after);
 }
 
+static void assess_on_demand(void *state)
+{
+    struct assessment *assessment = state;
+    const struct preview *after = &assessment->after;
+    for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
+        const struct route *route = NULL;
+        char *text = change->kind->descriptor == &skein__certificate__descriptor
+                         ? on_demand_regression(after->live, change, &route)
+                         : NULL;
+        if (text != NULL) {
+            note(assessment, route_object(route), NULL, text);
+            assessment->has_suspects = true;
+        }
+    }
+}
+
 static void add_changes(void *state)
 {
     struct assessment *assessment = state;
@@ -1141,6 +1180,7 @@ static json_t *predict_slice(const struct impact_parts *parts,
                                         index_plain_routes,
                                         assess_hidden_https,
                                         add_changes,
+                                        assess_on_demand,
                                         add_exposures,
                                         assess_routes,
                                         describe_all,

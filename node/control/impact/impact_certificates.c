@@ -4,8 +4,11 @@
 #include "node/control/impact/impact_certificates.h"
 
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "node/control/compile/compile_tls.h"
+#include "node/control/routing/routing_tls.h"
 #include "node/tls/tls_trust.h"
+#include "proto/validate/certificate_request.h"
 
 #include <string.h>
 
@@ -30,6 +33,12 @@ static const char *new_flaw(const struct routing *live, flaw_finder *flaw_of,
     return tls_chain_is_cut_short(&watch->system, old, next) ? CUT_SHORT_TEXT : NULL;
 }
 
+static char *describe_flaw(const char *id, const char *flaw)
+{
+    return flaw != NULL ? mem_printf("clients would refuse Certificate %s, which %s", id, flaw)
+                        : NULL;
+}
+
 char *served_certificates_regression(const struct served_certificates *before,
                                      const struct served_certificates *after)
 {
@@ -44,7 +53,7 @@ char *served_certificates_regression(const struct served_certificates *before,
         const char *flaw =
             new_flaw(after->routing->live, tls_cert_server_flaw, old->tls, next->tls);
         if (flaw != NULL) {
-            return mem_printf("clients would refuse Certificate %s, which %s", next->id, flaw);
+            return describe_flaw(next->id, flaw);
         }
     }
     return NULL;
@@ -101,6 +110,46 @@ bool new_certificate_may_hurt(const struct routing *live, const struct admin_cha
     }
     tls_cert_unref(next);
     return may;
+}
+
+/* Whether `next` would be chosen before `old`, which serves the name now; see certs_choose. */
+static bool displaces(const char *id, const struct tls_cert *next, const struct cert *old,
+                      const char *name)
+{
+    const struct tls_cert_info *info = tls_cert_info(next);
+    int64_t now_s = (int64_t)(time_wall_ms() / 1000);
+    bool lists_name = false;
+    for (size_t i = 0; i < old->name_count; i++) {
+        lists_name |= strcmp(strchr(old->names[i].bucket->key, '/') + 1, name) == 0;
+    }
+    return info->not_before <= now_s && now_s < info->not_after &&
+           (strcmp(old->id, id) == 0 || !lists_name ||
+            info->not_before >= tls_cert_info(old->tls)->not_before);
+}
+
+char *on_demand_regression(const struct routing *live, const struct admin_change *change,
+                           const struct route **ret_route)
+{
+    const Skein__Certificate *written = (const void *)change->message;
+    struct tls_cert *next = NULL;
+    char *text = NULL;
+    if (written != NULL && live->certs.on_demand_routes != 0 &&
+        certificate_is_selected_by_name(written->metadata)) {
+        next = load(change->message);
+    }
+    for (size_t i = 0; next != NULL && text == NULL && i < tls_cert_info(next)->name_count; i++) {
+        const char *name = tls_cert_info(next)->names[i];
+        struct cert *chosen[TLS_CERT_PAIRS_MAX];
+        *ret_route = name_on_demand_route(live, change->id, name);
+        if (*ret_route != NULL &&
+            certs_choose(live, written->metadata->namespace_, name, chosen) > 0 &&
+            displaces(change->id, next, chosen[0], name)) {
+            text = describe_flaw(change->id,
+                                 new_flaw(live, tls_cert_server_flaw, chosen[0]->tls, next));
+        }
+    }
+    tls_cert_unref(next);
+    return text;
 }
 
 /* ---- client certificates of Backends ---- */

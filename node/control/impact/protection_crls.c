@@ -128,7 +128,7 @@ void protection_check_lockout(const struct field_change *change)
     } else if (refuses_all) {
         report(change, LOSS_TRAFFIC,
                "crl would have no current list that a certificate in `ca` has signed, so all "
-               "client certificates would be refused");
+               "client certificates would be refused, unless clients send the list's issuer");
     } else if (refuses_some) {
         report(change, LOSS_TRAFFIC,
                "crl would have no current list for one of the CAs, so its client certificates "

@@ -47,6 +47,7 @@ struct route {
     bool terminates_tls : 1;
     bool requires_tls : 1; /* with terminates_tls: it refuses plaintext requests */
     bool has_client_auth : 1;
+    bool has_on_demand : 1;
     bool refused : 1; /* this version cannot carry out the route or an object that it depends on */
     bool is_foreign : 1;         /* the host belongs to another namespace, and the log says so */
     bool active : 1;             /* its pools count it as compiled here; while there are Shards */

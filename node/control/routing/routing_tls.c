@@ -11,6 +11,7 @@
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
 #include "node/control/routing/fetched_crls.h"
+#include "node/control/routing/routing_hosts.h"
 #include "node/proxy/quic/proxy_http3.h"
 #include "node/tls/tls_trust.h"
 #include "proto/validate/acme.h"
@@ -63,7 +64,9 @@ void route_tls_add(struct routing *routing, struct route *route)
     route->terminates_tls = route_tls_terminates(tls);
     route->requires_tls = !route_accepts_plaintext(route_spec(route_object(route)));
     route->has_client_auth = tls->client_auth != NULL;
+    route->has_on_demand = tls->on_demand != NULL;
     route->host->tls_route_count += route->terminates_tls;
+    routing->certs.on_demand_routes += route->has_on_demand;
     if (tls->certificate != NULL) {
         char id[OBJECT_ID_MAX + 1];
         (void)snprintf(id, sizeof(id), "%s/%s", route_object(route)->message->metadata->namespace_,
@@ -86,6 +89,7 @@ void route_tls_remove(struct routing *routing, struct route *route)
 {
     struct route_extra *extra = route->extra;
     route->host->tls_route_count -= route->terminates_tls;
+    routing->certs.on_demand_routes -= route->has_on_demand;
     if (extra == NULL) {
         return;
     }
@@ -152,13 +156,12 @@ static bool names_certificate(const struct route *route)
 
 static bool has_on_demand(const struct route *route)
 {
-    if (!is_terminated(route) || route->refused) {
+    if (!route->has_on_demand || !is_terminated(route) || route->refused) {
         return false;
     }
     const struct object *object = route_object(route);
-    return route_spec(object)->tls->on_demand != NULL &&
-           (route->is_packed ? objects_stored(object) : object)->message->metadata->written_by <=
-               SKEIN__METADATA__WRITTEN_BY__Editor;
+    return (route->is_packed ? objects_stored(object) : object)->message->metadata->written_by <=
+           SKEIN__METADATA__WRITTEN_BY__Editor;
 }
 
 const struct route *host_on_demand_route(const struct host *host)
@@ -166,6 +169,26 @@ const struct route *host_on_demand_route(const struct host *host)
     const struct route *route = host->name[0] == '*' ? oldest(host, has_on_demand) : NULL;
     return route != NULL && admission_same_namespace(route->id, host_tls_decider(host)->id) ? route
                                                                                             : NULL;
+}
+
+const struct route *name_on_demand_route(const struct routing *routing, const char *id,
+                                         const char *name)
+{
+    const struct route_table *table = NULL;
+    do {
+        char pattern[WIDER_HOST_SIZE];
+        (void)snprintf(pattern, sizeof(pattern), "%s", name);
+        const struct host *host = host_find(routing, table, pattern);
+        while ((host == NULL || host_tls_decider(host) == NULL) && host_widen(pattern)) {
+            host = host_find(routing, table, pattern);
+        }
+        const struct route *route = host != NULL ? host_on_demand_route(host) : NULL;
+        if (route != NULL && admission_same_namespace(route->id, id)) {
+            return route;
+        }
+        table = table == NULL ? routing->tables.by_name : table->hh.next;
+    } while (table != NULL);
+    return NULL;
 }
 
 void host_settle_kinds(struct host *host)

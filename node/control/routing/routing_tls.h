@@ -34,6 +34,10 @@ const struct route *host_tls_decider(const struct host *host);
 
 /* The route whose tls.onDemand applies to the host, or NULL. */
 const struct route *host_on_demand_route(const struct host *host);
+/* Such a route, if on some listener it serves a name with the Certificates of the namespace of
+ * `id`. The name may be a wildcard. */
+const struct route *name_on_demand_route(const struct routing *routing, const char *id,
+                                         const char *name);
 
 /* For a host that is an IP address: why it may not get clients without SNI (static), or NULL. */
 const char *host_address_obstacle(const struct host *host);

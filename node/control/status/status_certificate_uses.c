@@ -6,7 +6,11 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_tls.h"
 #include "node/tls/tls_trust.h"
+#include "proto/validate/certificate_request.h"
+
+#include <string.h>
 
 static const struct cert *find_usable(const struct routing *routing, const char *id)
 {
@@ -51,6 +55,16 @@ static bool is_served(const struct routing *routing, const struct cert *cert)
             cert->listener_count != 0 || cert == routing->certs.standard);
 }
 
+static bool is_served_on_demand(const struct routing *live, const struct cert *cert)
+{
+    bool is = false;
+    for (size_t i = 0; i < cert->name_count && !is; i++) {
+        is = name_on_demand_route(live, cert->id, strchr(cert->names[i].bucket->key, '/') + 1) !=
+             NULL;
+    }
+    return is;
+}
+
 /* A preview has only some of the users, so those of the live index count too. */
 static void warn_certificate(const struct routing *routing, const struct object *object)
 {
@@ -62,7 +76,8 @@ static void warn_certificate(const struct routing *routing, const struct object 
     const struct cert *stored = NULL;
     HASH_FIND_STR(live->certs.by_id, object->id, stored);
     const char *flaw = tls_cert_server_flaw(cert->tls);
-    if (flaw != NULL && (is_served(routing, cert) || is_served(live, stored))) {
+    if (flaw != NULL &&
+        (is_served(routing, cert) || is_served(live, stored) || is_served_on_demand(live, cert))) {
         status_warn(object, mem_printf("it is served, but %s: clients may refuse it", flaw));
     }
     flaw = tls_cert_client_flaw(cert->tls);
@@ -72,11 +87,26 @@ static void warn_certificate(const struct routing *routing, const struct object 
     }
 }
 
+static void warn_issuer(const struct routing *routing, const struct object *route)
+{
+    const Skein__RouteTls *tls = route_spec(route)->tls;
+    const char *denial =
+        tls != NULL && tls->on_demand != NULL
+            ? issuer_denial(settings_spec_of(routing), route->message->metadata->namespace_, NULL,
+                            tls->on_demand->issuer)
+            : NULL;
+    if (denial != NULL) {
+        status_warn(route, mem_printf("spec.tls.onDemand: %s", denial));
+    }
+}
+
 void status_certificate_uses(const struct routing *routing, const struct object *object)
 {
     const ProtobufCMessageDescriptor *type = object->kind->descriptor;
     if (type == &skein__certificate__descriptor) {
         warn_certificate(routing, object);
+    } else if (type == &skein__route__descriptor) {
+        warn_issuer(routing, object);
     } else if (type == &skein__backend__descriptor) {
         warn_backend(routing, object);
     } else if (type == &skein__settings__descriptor) {

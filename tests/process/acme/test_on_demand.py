@@ -9,11 +9,12 @@ import time
 import urllib.parse
 
 import pytest
+from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from support import h2, h3, quic
 from support.acme_nodes import settings, validate_at
-from support.api import apply, backend, policy
+from support.api import apply, backend, documents, policy
 from support.cluster import Cluster
 from support.origin import Origin
 from support.ports import free_port
@@ -310,9 +311,55 @@ def test_an_outage_delays_renewals_and_only_a_refusal_withdraws(tier, ca, ask):
     second = until(lambda: {served(tier[0], name, ca.root)} - {first}, "the renewal happens", 60).pop()
     await_no_problem(tier[2], "OnDemandImpaired")
     ask.known.remove(name)
-    renew(tier[0], name)
+    assert "has refused its name" in tier[0].ctl("renew", name, "-n", "shop").stderr
     until(lambda: all(node.api.metric(APPROVED) == approved - 1 for node in tier), "the approval is withdrawn", 30)
     assert order_count(ca, name) == 2 and served(tier[0], name) == second
+
+
+def test_writes_that_would_hurt_approved_names_warn(tier, ca, ask):
+    node, root = tier[0], issue("root")
+    middle = issue("middle", root, ca=True)
+
+    def customer(name, leaf, *chain):
+        document = {**leaf.document(), "metadata": {"namespace": "shop", "name": name}}
+        document["spec"]["chain"] = "".join(one.pem for one in (leaf, *chain))
+        return document
+
+    def warnings(*objects, query=""):
+        return node.api.apply(documents(*objects), f"?dryRun{query}").text
+
+    apply(node, customer("own", issue("own.test", middle), middle))
+    for name in ("own", "newer"):
+        assert "lacks the intermediate" in warnings(customer(name, issue("own.test", middle)))
+        assert "Route shop/customers" not in warnings(customer(name, issue("own.test", middle), middle))
+    for_clients = issue("other.test", middle, extensions=[x509.ExtendedKeyUsage([x509.OID_CLIENT_AUTH])])
+    assert "it is served, but" in warnings(customer("other", for_clients, middle))
+    without_ca = cluster_settings(ca)
+    del without_ca["spec"]["acme"]
+    assert "without an issuer" in warnings(without_ca)
+    assert "without a usable Backend" in warnings(ask_backend(), query="&delete=true")
+    misspelled = {"onDemand": {"ask": {"backend": "ask"}, "issuer": "crop"}}
+    assert "the issuer is not" in warnings(customers("new", "*.new.test", tls=misspelled))
+
+
+def test_a_blocked_name_keeps_its_certificate(tier, ca, ask):
+    node, name = tier[0], ask.permit("a.corp.test")
+    document, route = cluster_settings(ca), customers("corp", "*.corp.test")
+    document["spec"]["clusterCa"] = {"names": ["corp.test"]}
+    route["spec"]["tls"]["onDemand"]["issuer"] = "cluster-ca"
+    apply(node, document, route)
+    until(lambda: not gets_default(node, name), "the cluster CA signs", 30)
+    before = served(node, name)
+    document["spec"]["clusterCa"] = {"names": ["other.test"]}
+    assert "without an issuer" in apply(node, document).text
+    await_problem(tier[1], "OrderFailing", "shop/corp", "does not cover this host")
+    assert "does not cover this host" in node.ctl("renew", name, "-n", "shop").stderr
+    tier.wait_in_step()
+    assert served(node, name) == before
+    node.api.delete("routes", "corp", "shop")
+    ask.known.remove(name)
+    apply(node, cluster_settings(ca))
+    await_no_problem(tier[1], "OrderFailing")
 
 
 def test_an_ask_that_permits_everything_is_a_problem(tier, ask):
