@@ -131,7 +131,7 @@ def run_caddy(options, folder, ca_file, ask):
     (home / "caddy.json").write_text(json.dumps({"admin": {"disabled": True}, "apps": {
         "http": {"servers": {"main": {"listen": ["192.0.2.1:443"], "tls_connection_policies": [{}]}}},
         "tls": {"automation": {"policies": [{"on_demand": True, "issuers": [issuer]}],
-                               "on_demand": {"permission": {"module": "http", "endpoint": f"http://{ask.address}/"}}}}}}))
+                               "on_demand": {"permission": permission}}}}}))
     with open(home / "log", "wb") as log, subprocess.Popen(
             [options.caddy, "run", "--config", "caddy.json"], cwd=home, env={"HOME": str(home)}, stderr=log) as caddy:
         try:
