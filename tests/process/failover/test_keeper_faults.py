@@ -71,6 +71,14 @@ class Overlaps:
             sock.close()
 
 
+@contextlib.contextmanager
+def no_overlap(fleet):
+    """Not for planned moves: their new holder adds the address before the old one removes it."""
+    with contextlib.closing(Overlaps(fleet)) as overlaps:
+        yield
+    assert overlaps.found == []
+
+
 @pytest.fixture(name="fleet")
 def fixture_fleet():
     with contextlib.closing(SharedFleet(BIN)) as fleet:
@@ -140,7 +148,7 @@ def test_each_process_is_killed_and_frozen_in_turn(fleet):
     def others_took_over():
         return all([one for one in fleet.owners(address) if one is not node] for address in (VIP, VIP6))
 
-    with contextlib.closing(Overlaps(fleet)) as overlaps:
+    with no_overlap(fleet):
         guard = process_of(node, "skein-guard")
         with frozen(guard), frozen(process_of(node, "skein-spawner")):
             assert is_served(fleet)
@@ -148,24 +156,28 @@ def test_each_process_is_killed_and_frozen_in_turn(fleet):
         until(lambda: not is_running(guard) and process_of(node, "skein-guard") != guard, "the watchdog is replaced")
         assert holds_both(node)
 
-        for name in ("skeind", "skein-keeper"):
+    for name in ("skeind", "skein-keeper"):
+        with no_overlap(fleet):
             with frozen(process_of(node, name)):
                 until(others_took_over, f"others take over from a frozen {name}", 4, 0.05)
                 await_service(fleet)
-            make_holder(fleet, node)
+            fleet.settle()
+        make_holder(fleet, node)
 
+    with no_overlap(fleet):
         keeper = process_of(node, "skein-keeper")
         os.kill(keeper, signal.SIGKILL)
         until(lambda: process_of(node, "skein-keeper") != keeper, "the keeper is replaced")
         await_service(fleet)
-        make_holder(fleet, node)
-        until(lambda: node.ready() and problems(node)["KeeperFailed"]["severity"] == "Notice", "it is reported")
+        fleet.settle()
+    make_holder(fleet, node)
+    until(lambda: node.ready() and problems(node)["KeeperFailed"]["severity"] == "Notice", "it is reported")
 
+    with no_overlap(fleet):
         family = descendants(node.generations[-1].pid)
         node.end(signal.SIGKILL)
         until(others_took_over, "others take over from a killed node", 4, 0.05)
         until(lambda: not any(map(is_running, family)), "no process outlives the node")
-    assert overlaps.found == []
 
 
 def test_a_lone_node_replaces_a_frozen_keeper_and_serves_meanwhile(fleet):
