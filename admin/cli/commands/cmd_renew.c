@@ -24,8 +24,8 @@ static int find_certificate(struct cli *cli, json_t **ret_certificate)
     }
     if (code == CLI_OK && *ret_certificate == NULL) {
         return cli_fail(cli, CLI_REFUSED,
-                        "namespace %s has no Certificate %s; status.acme.certificate of a route "
-                        "names the one that serves it",
+                        "namespace %s has no Certificate %s; the status of its route names the one "
+                        "that serves it, or says why it has none",
                         cli_namespace(cli), word);
     }
     return code;
@@ -37,7 +37,8 @@ static int check_renewable(struct cli *cli, const json_t *certificate)
     if (value_at(certificate, "status.acme") == NULL) {
         return cli_fail(cli, CLI_REFUSED,
                         "the cluster does not renew Certificate %s: it was uploaded, no route asks "
-                        "for it any more, or this node is too old",
+                        "for it any more, the `ask` Backend has refused its name, or this node is "
+                        "too old",
                         name);
     }
     if (text_at_is(certificate, "status.acme.state", "Blocked")) {
@@ -68,6 +69,21 @@ static int annotate(struct cli *cli, const char *name, const char *fingerprint)
     return code;
 }
 
+/* The delay protects the limits of the account, which all namespaces share. */
+static int report_delay(struct cli *cli, const json_t *certificate)
+{
+    const json_t *acme = value_at(certificate, "status.acme");
+    if (!text_at_is(acme, "state", "Failed") || text_at_is(acme, "nextAttempt", "")) {
+        return CLI_OK;
+    }
+    return cli_fail(cli, CLI_REFUSED,
+                    "the next order for Certificate %s waits until %s, because the last one "
+                    "failed: %s\n  Unless the CA has imposed a rate limit, an admin can retry now "
+                    "by changing any field of Settings.acme.",
+                    text_at(certificate, "metadata.name"), text_at(acme, "nextAttempt"),
+                    text_at(acme, "message"));
+}
+
 int cmd_renew(struct cli *cli)
 {
     json_t *certificate = NULL;
@@ -80,6 +96,7 @@ int cmd_renew(struct cli *cli)
     if (code == CLI_OK && fingerprint[0] != '\0') { /* otherwise the first order is under way */
         code = annotate(cli, name, fingerprint);
     }
+    code = code != CLI_OK ? code : report_delay(cli, certificate);
     if (code == CLI_OK) {
         const struct order_watch watch = {
             .kind = "Certificate", .name = name, .host = name, .replaced = fingerprint};

@@ -10,6 +10,8 @@
 #include <string.h>
 #include <time.h>
 
+#define UNWANTED_TEXT "its route is gone, or the `ask` Backend has refused its name"
+
 enum { WAIT_MS = 300000, POLL_NS = 200000000 };
 
 int order_read_timeout(struct cli *cli, uint64_t *ret_ms)
@@ -32,9 +34,7 @@ static int judge_order(struct cli *cli, const struct order_watch *watch, const j
                           : watch->replaced[0] != '\0' ? "the present certificate stays"
                                                        : "the request is stored";
     if (renews && acme == NULL) {
-        return cli_fail(cli, CLI_REFUSED,
-                        "%s, but the cluster no longer renews it: its route is gone, or the `ask` "
-                        "Backend has refused its name",
+        return cli_fail(cli, CLI_REFUSED, "%s, but the cluster no longer renews it: " UNWANTED_TEXT,
                         outcome);
     }
     if (strcmp(state, "Issued") == 0 &&
@@ -80,9 +80,11 @@ int order_wait(struct cli *cli, const struct order_watch *watch)
         code = create_fetch(cli, watch->kind, name, &object);
         const json_t *acme = value_at(object, "status.acme");
         if (code == CLI_OK) {
-            code = object != NULL
-                       ? judge_order(cli, watch, object)
-                       : cli_fail(cli, CLI_REFUSED, "%s %s was deleted", watch->kind, name);
+            code =
+                object != NULL
+                    ? judge_order(cli, watch, object)
+                    : cli_fail(cli, CLI_REFUSED, "%s %s was deleted%s", watch->kind, name,
+                               watch->replaced != NULL ? ", as happens when " UNWANTED_TEXT : "");
         }
         if (code < 0 && time_mono_ms() - start_ms >= timeout_ms) {
             code = cli_fail(cli, CLI_REFUSED,

@@ -7,6 +7,7 @@
 #include "node/control/acme/intermediates.h"
 #include "node/control/acme/schedule.h"
 #include "node/control/module/findings.h"
+#include "node/control/ondemand/on_demand.h"
 #include "node/control/status/status.h"
 
 #include <utlist.h>
@@ -165,13 +166,15 @@ static Skein__RouteAcmeStatus *target_status(const struct acme *acme,
         status->message = mem_printf("%s: %s", target->host, progress.error);
     } else if (progress.error != NULL) {
         status->message = mem_strdup(progress.error);
+    } else if (target->is_on_demand && on_demand_awaits_ask(acme->control, target->host)) {
+        status->message = mem_strdup("waiting for the `ask` Backend to approve the name again");
     }
     if (target->annotation != NULL) {
         status->issuer = mem_strdup(record_key(target->annotation, ACME_ROOT_PREFIX) != NULL
                                         ? CLUSTER_CA_ISSUER
                                         : target->annotation);
     }
-    if (status->message != NULL && target->denial == NULL && target->issuer != NULL) {
+    if (progress.error != NULL && target->denial == NULL && target->issuer != NULL) {
         add_addresses(status, json_object_get(target->record, "pointsTo"));
     }
     return status;

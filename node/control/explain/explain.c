@@ -332,10 +332,16 @@ static void explain_certificate(struct explanation *explanation, const struct qu
     if (shown.fault == CERTIFICATE_FITS) {
         return;
     }
-    if (host_on_demand_route(route->host) != NULL) {
-        explain_step(explanation, "the name has no valid certificate; a handshake gets one if "
-                                  "the `ask` Backend approves it, and otherwise fails");
-        return;
+    const struct route *on_demand = host_on_demand_route(route->host);
+    if (on_demand != NULL) {
+        const char *denial =
+            on_demand_denial(settings_spec_of(explanation->routing), on_demand, question->host);
+        if (denial == NULL) {
+            explain_step(explanation, "the name has no valid certificate; a handshake causes an "
+                                      "order if the `ask` Backend approves the name");
+            return;
+        }
+        explain_step(explanation, "the name gets no certificate on demand: %s", denial);
     }
     struct shown_certificate visible = shown;
     visible.is_of_namespace = json_object_get(explanation->json, "certificate") != NULL;

@@ -1026,9 +1026,7 @@ static void assess_on_demand(void *state)
     const struct preview *after = &assessment->after;
     for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
         const struct route *route = NULL;
-        char *text = change->kind->descriptor == &skein__certificate__descriptor
-                         ? on_demand_regression(after->live, change, &route)
-                         : NULL;
+        char *text = on_demand_regression(after, change, &route);
         if (text != NULL) {
             note(assessment, route_object(route), NULL, text);
             assessment->has_suspects = true;

@@ -8,6 +8,7 @@
 #include "node/control/compile/compile_tls.h"
 #include "node/control/routing/routing_tls.h"
 #include "node/tls/tls_trust.h"
+#include "proto/validate/acme.h"
 #include "proto/validate/certificate_request.h"
 
 #include <string.h>
@@ -127,14 +128,13 @@ static bool displaces(const char *id, const struct tls_cert *next, const struct 
             info->not_before >= tls_cert_info(old->tls)->not_before);
 }
 
-char *on_demand_regression(const struct routing *live, const struct admin_change *change,
-                           const struct route **ret_route)
+static char *find_unfit_successor(const struct routing *live, const struct admin_change *change,
+                                  const struct route **ret_route)
 {
     const Skein__Certificate *written = (const void *)change->message;
     struct tls_cert *next = NULL;
     char *text = NULL;
-    if (written != NULL && live->certs.on_demand_routes != 0 &&
-        certificate_is_selected_by_name(written->metadata)) {
+    if (certificate_is_selected_by_name(written->metadata)) {
         next = load(change->message);
     }
     for (size_t i = 0; next != NULL && text == NULL && i < tls_cert_info(next)->name_count; i++) {
@@ -150,6 +150,44 @@ char *on_demand_regression(const struct routing *live, const struct admin_change
     }
     tls_cert_unref(next);
     return text;
+}
+
+/* A route that the write changes too may get another issuer. */
+static char *find_denied_name(const struct preview *after, const Skein__SettingsSpec *settings,
+                              const struct route **ret_route)
+{
+    const struct routing *live = after->live;
+    for (const struct cert *cert = live->certs.by_id; cert != NULL; cert = cert->hh.next) {
+        if (cert->name_count != 1 || acme_issuer(cert->object) == NULL) {
+            continue;
+        }
+        const char *name = strchr(cert->names[0].bucket->key, '/') + 1;
+        const struct route *route = name_on_demand_route(live, cert->id, name);
+        if (route != NULL && on_demand_denial(settings, route, name) != NULL &&
+            on_demand_denial(settings_spec_of(live), route, name) == NULL &&
+            change_set_find(&after->changes, route_object(route)->kind, route->id) == NULL) {
+            *ret_route = route;
+            return mem_printf("the certificates of approved names, such as %s, would not be "
+                              "renewed: %s",
+                              name, on_demand_denial(settings, route, name));
+        }
+    }
+    return NULL;
+}
+
+char *on_demand_regression(const struct preview *after, const struct admin_change *change,
+                           const struct route **ret_route)
+{
+    const ProtobufCMessageDescriptor *type = change->kind->descriptor;
+    if (change->message == NULL || after->live->certs.on_demand_routes == 0) {
+        return NULL;
+    }
+    if (type == &skein__settings__descriptor) {
+        return find_denied_name(after, ((const Skein__Settings *)change->message)->spec, ret_route);
+    }
+    return type == &skein__certificate__descriptor
+               ? find_unfit_successor(after->live, change, ret_route)
+               : NULL;
 }
 
 /* ---- client certificates of Backends ---- */

@@ -28,9 +28,9 @@ bool certificate_may_displace_better(const struct routing *live, const char *id,
 /* The same for all names of a Certificate that is not stored yet. */
 bool new_certificate_may_hurt(const struct routing *live, const struct admin_change *change);
 
-/* Returns why the clients of a route with tls.onDemand would refuse a written Certificate
+/* Returns how a written Certificate or Settings would hurt the clients of a route with tls.onDemand
  * (mem_free), or NULL. No preview has such a route's names. */
-char *on_demand_regression(const struct routing *live, const struct admin_change *change,
+char *on_demand_regression(const struct preview *after, const struct admin_change *change,
                            const struct route **ret_route);
 
 /* A step. Reports the Backends whose endpoints would refuse their client certificate. */

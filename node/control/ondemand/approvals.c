@@ -253,6 +253,12 @@ bool on_demand_confirm(struct control *control, const char *name)
     return false;
 }
 
+bool on_demand_awaits_ask(const struct control *control, const char *name)
+{
+    const struct approval *approval = approval_find(control->on_demand, name);
+    return approval != NULL && approval->needs_confirmation;
+}
+
 void approval_take_result(struct on_demand *self, const struct demand_route *route,
                           const char *name, enum ask_result result)
 {

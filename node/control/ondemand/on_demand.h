@@ -31,5 +31,7 @@ const char *on_demand_route_of(const struct control *control, const char *name);
  * last certificate. Otherwise the nodes that serve the route send the request again, until `ask`
  * approves the name or clearly refuses it. */
 bool on_demand_confirm(struct control *control, const char *name);
+/* Whether that request is still open. */
+bool on_demand_awaits_ask(const struct control *control, const char *name);
 
 #endif

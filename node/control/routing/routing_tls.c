@@ -15,6 +15,8 @@
 #include "node/proxy/quic/proxy_http3.h"
 #include "node/tls/tls_trust.h"
 #include "proto/validate/acme.h"
+#include "proto/validate/certificate_request.h"
+#include "proto/validate/route_on_demand.h"
 #include "proto/validate/route_tls.h"
 
 #include <stdio.h>
@@ -189,6 +191,19 @@ const struct route *name_on_demand_route(const struct routing *routing, const ch
         table = table == NULL ? routing->tables.by_name : table->hh.next;
     } while (table != NULL);
     return NULL;
+}
+
+const char *on_demand_denial(const Skein__SettingsSpec *settings, const struct route *route,
+                             const char *name)
+{
+    if (!on_demand_name_is_valid(name)) {
+        return "it must be a DNS name with at least two labels and no underscore";
+    }
+    const struct host_denial *denial = host_policy_denial(settings, name);
+    const struct object *object = route_object(route);
+    return denial != NULL ? denial->message
+                          : issuer_denial(settings, object->message->metadata->namespace_, name,
+                                          route_spec(object)->tls->on_demand->issuer);
 }
 
 void host_settle_kinds(struct host *host)

@@ -38,6 +38,9 @@ const struct route *host_on_demand_route(const struct host *host);
  * `id`. The name may be a wildcard. */
 const struct route *name_on_demand_route(const struct routing *routing, const char *id,
                                          const char *name);
+/* Why such a route can get no certificate for a name, whatever `ask` says (static), or NULL. */
+const char *on_demand_denial(const Skein__SettingsSpec *settings, const struct route *route,
+                             const char *name);
 
 /* For a host that is an IP address: why it may not get clients without SNI (static), or NULL. */
 const char *host_address_obstacle(const struct host *host);

@@ -305,6 +305,7 @@ def test_an_outage_delays_renewals_and_only_a_refusal_withdraws(tier, ca, ask):
     until(lambda: ask.names.count(name) >= 3, "the request is repeated", 30)
     await_problem(tier[2], "OnDemandImpaired", "shop/customers", "status 302")
     assert "status 302" in str(status(tier[0])["warnings"])
+    assert "waiting for the `ask` Backend" in tier[0].ctl("renew", name, "-n", "shop", "--timeout", "1ms").stderr
     assert served(tier[1], name) == first and gets_default(tier[1], ask.permit("during.test"))
     assert order_count(ca, name) == 1 and tier[0].api.metric(APPROVED) == approved
     ask.outage = None
@@ -335,11 +336,37 @@ def test_writes_that_would_hurt_approved_names_warn(tier, ca, ask):
     for_clients = issue("other.test", middle, extensions=[x509.ExtendedKeyUsage([x509.OID_CLIENT_AUTH])])
     assert "it is served, but" in warnings(customer("other", for_clients, middle))
     without_ca = cluster_settings(ca)
+    without_ca["spec"]["admission"]["deniedDomains"].append("first.test")
+    assert "such as first.test, would not be renewed" in warnings(without_ca)
+    assert "would not be renewed" not in warnings(cluster_settings(ca, strictSni=True))
     del without_ca["spec"]["acme"]
     assert "without an issuer" in warnings(without_ca)
     assert "without a usable Backend" in warnings(ask_backend(), query="&delete=true")
     misspelled = {"onDemand": {"ask": {"backend": "ask"}, "issuer": "crop"}}
     assert "the issuer is not" in warnings(customers("new", "*.new.test", tls=misspelled))
+
+
+def test_a_name_with_a_route_of_its_own_keeps_renewing(tier, ca, ask):
+    node, name = tier[0], ask.permit("special.test")
+    first = served(node, name, ca.root)
+    exact = customers("special", name)
+    del exact["spec"]["tls"]["onDemand"]
+    apply(node, exact)
+    assert "issued" in node.ctl("renew", name, "-n", "shop").stdout
+    until(lambda: served(tier[1], name, ca.root) != first, "the route serves the renewed certificate")
+    assert ask.names.count(name) == 2
+    exact["spec"]["tls"]["certificate"] = f"acme.{name}"
+    apply(node, exact)
+    assert "does not renew" in node.ctl("renew", name, "-n", "shop").stderr
+
+
+def test_explain_promises_no_certificate_to_a_denied_name(tier):
+    def steps(name):
+        return str(tier[2].api.call("POST", "/v1/explain", {"host": name, "scheme": "https"}).json()["steps"])
+
+    assert "a handshake causes an order" in steps("unknown.test")
+    for name in ("a_b.test", "a.denied.test"):
+        assert "gets no certificate on demand" in steps(name) and "causes an order" not in steps(name)
 
 
 def test_a_blocked_name_keeps_its_certificate(tier, ca, ask):

@@ -242,6 +242,11 @@ def test_renew_replaces_a_certificate_without_a_gap(node, ca):
     result = node.ctl("renew", "acme.early.test")
     assert result.returncode == 1 and f"a person must visit {page}" in result.stderr
     assert served(node, "early.test", ca.root) == second
+    ca.intercept = None
+    result = node.ctl("renew", "early.test")
+    assert result.returncode == 1 and "waits until" in result.stderr and page in result.stderr
+    configure(node, ca, email="retry@example.com")
+    until(lambda: served(node, "early.test", ca.root) != second, "a change of the settings ends the delay", 60)
     for name, message in (("uploaded", "it was uploaded"), ("none.test", "has no Certificate")):
         result = node.ctl("renew", name)
         assert result.returncode == 1 and message in result.stderr
