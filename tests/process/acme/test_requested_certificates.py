@@ -242,7 +242,7 @@ def test_renew_replaces_a_certificate_without_a_gap(node, ca):
     result = node.ctl("renew", "acme.early.test")
     assert result.returncode == 1 and f"a person must visit {page}" in result.stderr
     assert served(node, "early.test", ca.root) == second
-    ca.intercept = None
+    ca.intercept = lambda _: None
     result = node.ctl("renew", "early.test")
     assert result.returncode == 1 and "waits until" in result.stderr and page in result.stderr
     configure(node, ca, email="retry@example.com")
