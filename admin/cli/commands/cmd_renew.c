@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
+#include "proto/validate/acme.h"
 #include "proto/validate/certificate_request.h"
 
 #include <string.h>
@@ -34,11 +35,20 @@ static int find_certificate(struct cli *cli, json_t **ret_certificate)
 static int check_renewable(struct cli *cli, const json_t *certificate)
 {
     const char *name = text_at(certificate, "metadata.name");
-    if (value_at(certificate, "status.acme") == NULL) {
+    const json_t *annotations = value_at(certificate, "metadata.annotations");
+    bool is_managed = value_at(certificate, "status.acme") != NULL;
+    if (!is_managed && json_object_get(annotations, ACME_ANNOTATION) != NULL) {
         return cli_fail(cli, CLI_REFUSED,
-                        "the cluster does not renew Certificate %s: it was uploaded, no route asks "
-                        "for it any more, the `ask` Backend has refused its name, or this node is "
-                        "too old",
+                        "the cluster does not renew Certificate %s: no route asks for it, Settings "
+                        "deny its name, or the `ask` Backend has refused it\n  If `ask` approves "
+                        "the name again, delete the Certificate. The next handshake orders a new "
+                        "one.",
+                        name);
+    }
+    if (!is_managed) {
+        return cli_fail(cli, CLI_REFUSED,
+                        "the cluster does not renew Certificate %s: it was uploaded, or this node "
+                        "is too old",
                         name);
     }
     if (text_at_is(certificate, "status.acme.state", "Blocked")) {

@@ -34,8 +34,9 @@ static int judge_order(struct cli *cli, const struct order_watch *watch, const j
                           : watch->replaced[0] != '\0' ? "the present certificate stays"
                                                        : "the request is stored";
     if (renews && acme == NULL) {
-        return cli_fail(cli, CLI_REFUSED, "%s, but the cluster no longer renews it: " UNWANTED_TEXT,
-                        outcome);
+        return cli_fail(cli, CLI_REFUSED,
+                        "the cluster no longer renews %s, and will delete it: " UNWANTED_TEXT,
+                        host);
     }
     if (strcmp(state, "Issued") == 0 &&
         !(renews && text_at_is(object, "status.fingerprint", watch->replaced))) {

@@ -167,7 +167,9 @@ static Skein__RouteAcmeStatus *target_status(const struct acme *acme,
     } else if (progress.error != NULL) {
         status->message = mem_strdup(progress.error);
     } else if (target->is_on_demand && on_demand_awaits_ask(acme->control, target->host)) {
-        status->message = mem_strdup("waiting for the `ask` Backend to approve the name again");
+        status->message = mem_printf("waiting for the `ask` Backend to approve the name again; if "
+                                     "it fails, Route %s has a warning",
+                                     target->route_id);
     }
     if (target->annotation != NULL) {
         status->issuer = mem_strdup(record_key(target->annotation, ACME_ROOT_PREFIX) != NULL

@@ -317,6 +317,15 @@ static enum way put_route_owners(struct explanation *explanation, const struct r
     return way;
 }
 
+static bool has_strict_sni(const struct explanation *explanation, const struct question *question)
+{
+    const Skein__ListenerSpec *listener = table_spec(question->table);
+    const Skein__SettingsSpec *settings = settings_spec_of(explanation->routing);
+    return listener != NULL && listener->has_strict_sni
+               ? listener->strict_sni
+               : settings != NULL && settings->tls != NULL && settings->tls->strict_sni;
+}
+
 /* Call it after the outcome. Only a client that skips verification gets as far as that. */
 static void explain_certificate(struct explanation *explanation, const struct question *question,
                                 const struct route *route)
@@ -342,6 +351,12 @@ static void explain_certificate(struct explanation *explanation, const struct qu
             return;
         }
         explain_step(explanation, "the name gets no certificate on demand: %s", denial);
+        if (shown.fault == CERTIFICATE_OTHER_NAME && has_strict_sni(explanation, question)) {
+            explain_result(explanation, 0,
+                           "the node refuses the TLS handshake, because the name has no "
+                           "certificate and strictSni is set");
+            return;
+        }
     }
     struct shown_certificate visible = shown;
     visible.is_of_namespace = json_object_get(explanation->json, "certificate") != NULL;

@@ -14,12 +14,14 @@
 #include "node/control/impact/impact_certificates.h"
 #include "node/control/impact/impact_https.h"
 #include "node/control/impact/impact_int.h"
+#include "node/control/impact/impact_on_demand.h"
 #include "node/control/impact/impact_policies.h"
 #include "node/control/impact/protection.h"
 #include "node/control/impact/wider_exposure.h"
 #include "node/control/ownership/ownership.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
+#include "node/control/routing/routing_tls.h"
 #include "node/control/status/status.h"
 #include "proto/claims.h"
 #include "proto/compat/unknown.h"
@@ -50,6 +52,7 @@ struct verdict {
     bool denies_plain;
     bool bad_certificate;
     struct served_certificates certificates;
+    const struct route *terminator; /* the Route itself, if it terminates TLS */
     bool is_on_demand;
     const char *missing_ca; /* what the renewal of its automatic certificate lacks */
 };
@@ -275,6 +278,7 @@ static struct verdict judge_route(const struct routing *routing, const struct ro
         verdict.outage = "spec.auth would have no user or key, so every request would get 401";
     }
     judge_shards(&verdict, routing, route->mask);
+    verdict.terminator = route->terminates_tls ? route : NULL;
     verdict.is_on_demand = ask != NULL;
     verdict.missing_ca = missing_ca(settings_spec_of(routing), route, ask);
     verdict.has_tls = has_tls(spec->tls);
@@ -317,6 +321,19 @@ static struct verdict judge_tcp_route(const struct routing *routing, const struc
 
 /* ---- before and after ---- */
 
+/* A name that has its certificate through tls.onDemand before, and none after; or NULL. */
+static const char *lost_name(const struct verdict *before, const struct verdict *after)
+{
+    const struct route *from = before->terminator, *to = after->terminator;
+    if (!before->is_on_demand || from == NULL || to == NULL ||
+        before->certificates.routing == NULL ||
+        (host_on_demand_route(to->host) != NULL && admission_same_namespace(from->id, to->id))) {
+        return NULL;
+    }
+    return on_demand_lost_name(before->certificates.routing->live, from->id, to->host->name,
+                               &after->certificates);
+}
+
 /* Returns why the route fares worse (mem_free), or NULL. */
 static char *regression(struct verdict before, struct verdict after)
 {
@@ -349,6 +366,10 @@ static char *regression(struct verdict before, struct verdict after)
     }
     if (after.bad_certificate && !before.bad_certificate) {
         return mem_strdup("no valid Certificate would cover the host");
+    }
+    const char *name = lost_name(&before, &after);
+    if (name != NULL) {
+        return mem_printf("%s would no longer get the certificate that it has on demand", name);
     }
     char *text = served_certificates_regression(&before.certificates, &after.certificates);
     if (text != NULL) {
@@ -517,8 +538,11 @@ static bool is_troubled(void *context, const struct route *route)
 {
     const struct assessment *assessment = context;
     struct verdict verdict = judge_route(assessment->after.routing, route);
+    const struct routing *live = assessment->after.live;
     return verdict.outage != NULL || verdict.dead != NULL || verdict.bad_certificate ||
-           verdict.missing_ca != NULL;
+           verdict.missing_ca != NULL ||
+           (verdict.denies_plain && live->certs.on_demand_routes != 0 &&
+            name_on_demand_route(live, route->id, route->host->name, NULL) != NULL);
 }
 
 static void on_takeover(void *context, const struct takeover *takeover)
@@ -1020,17 +1044,19 @@ static void assess_client_certificates(void *state)
     losses_from_client_certificates(&assessment->losses, &assessment->after);
 }
 
+static void note_on_demand(void *state, const struct route *route, char *text)
+{
+    struct assessment *assessment = state;
+    note(assessment, route_object(route), NULL, text);
+    assessment->has_suspects = true;
+}
+
 static void assess_on_demand(void *state)
 {
     struct assessment *assessment = state;
     const struct preview *after = &assessment->after;
     for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
-        const struct route *route = NULL;
-        char *text = on_demand_regression(after, change, &route);
-        if (text != NULL) {
-            note(assessment, route_object(route), NULL, text);
-            assessment->has_suspects = true;
-        }
+        on_demand_assess(after, change, note_on_demand, assessment);
     }
 }
 

@@ -8,7 +8,6 @@
 #include "node/control/compile/compile_tls.h"
 #include "node/control/routing/routing_tls.h"
 #include "node/tls/tls_trust.h"
-#include "proto/validate/acme.h"
 #include "proto/validate/certificate_request.h"
 
 #include <string.h>
@@ -121,15 +120,15 @@ static bool displaces(const char *id, const struct tls_cert *next, const struct 
     int64_t now_s = (int64_t)(time_wall_ms() / 1000);
     bool lists_name = false;
     for (size_t i = 0; i < old->name_count; i++) {
-        lists_name |= strcmp(strchr(old->names[i].bucket->key, '/') + 1, name) == 0;
+        lists_name |= strcmp(cert_name_at(old, i), name) == 0;
     }
     return info->not_before <= now_s && now_s < info->not_after &&
            (strcmp(old->id, id) == 0 || !lists_name ||
             info->not_before >= tls_cert_info(old->tls)->not_before);
 }
 
-static char *find_unfit_successor(const struct routing *live, const struct admin_change *change,
-                                  const struct route **ret_route)
+char *on_demand_unfit_successor(const struct routing *live, const struct admin_change *change,
+                                const struct route **ret_route)
 {
     const Skein__Certificate *written = (const void *)change->message;
     struct tls_cert *next = NULL;
@@ -140,7 +139,7 @@ static char *find_unfit_successor(const struct routing *live, const struct admin
     for (size_t i = 0; next != NULL && text == NULL && i < tls_cert_info(next)->name_count; i++) {
         const char *name = tls_cert_info(next)->names[i];
         struct cert *chosen[TLS_CERT_PAIRS_MAX];
-        *ret_route = name_on_demand_route(live, change->id, name);
+        *ret_route = name_on_demand_route(live, change->id, name, NULL);
         if (*ret_route != NULL &&
             certs_choose(live, written->metadata->namespace_, name, chosen) > 0 &&
             displaces(change->id, next, chosen[0], name)) {
@@ -150,44 +149,6 @@ static char *find_unfit_successor(const struct routing *live, const struct admin
     }
     tls_cert_unref(next);
     return text;
-}
-
-/* A route that the write changes too may get another issuer. */
-static char *find_denied_name(const struct preview *after, const Skein__SettingsSpec *settings,
-                              const struct route **ret_route)
-{
-    const struct routing *live = after->live;
-    for (const struct cert *cert = live->certs.by_id; cert != NULL; cert = cert->hh.next) {
-        if (cert->name_count != 1 || acme_issuer(cert->object) == NULL) {
-            continue;
-        }
-        const char *name = strchr(cert->names[0].bucket->key, '/') + 1;
-        const struct route *route = name_on_demand_route(live, cert->id, name);
-        if (route != NULL && on_demand_denial(settings, route, name) != NULL &&
-            on_demand_denial(settings_spec_of(live), route, name) == NULL &&
-            change_set_find(&after->changes, route_object(route)->kind, route->id) == NULL) {
-            *ret_route = route;
-            return mem_printf("the certificates of approved names, such as %s, would not be "
-                              "renewed: %s",
-                              name, on_demand_denial(settings, route, name));
-        }
-    }
-    return NULL;
-}
-
-char *on_demand_regression(const struct preview *after, const struct admin_change *change,
-                           const struct route **ret_route)
-{
-    const ProtobufCMessageDescriptor *type = change->kind->descriptor;
-    if (change->message == NULL || after->live->certs.on_demand_routes == 0) {
-        return NULL;
-    }
-    if (type == &skein__settings__descriptor) {
-        return find_denied_name(after, ((const Skein__Settings *)change->message)->spec, ret_route);
-    }
-    return type == &skein__certificate__descriptor
-               ? find_unfit_successor(after->live, change, ret_route)
-               : NULL;
 }
 
 /* ---- client certificates of Backends ---- */

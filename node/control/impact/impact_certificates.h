@@ -28,10 +28,10 @@ bool certificate_may_displace_better(const struct routing *live, const char *id,
 /* The same for all names of a Certificate that is not stored yet. */
 bool new_certificate_may_hurt(const struct routing *live, const struct admin_change *change);
 
-/* Returns how a written Certificate or Settings would hurt the clients of a route with tls.onDemand
- * (mem_free), or NULL. No preview has such a route's names. */
-char *on_demand_regression(const struct preview *after, const struct admin_change *change,
-                           const struct route **ret_route);
+/* Returns why the clients of a route with tls.onDemand would refuse a written Certificate
+ * (mem_free), or NULL. */
+char *on_demand_unfit_successor(const struct routing *live, const struct admin_change *change,
+                                const struct route **ret_route);
 
 /* A step. Reports the Backends whose endpoints would refuse their client certificate. */
 void losses_from_client_certificates(struct loss_list *list, const struct preview *after);

@@ -8,7 +8,6 @@
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_tls.h"
 #include "node/proxy/worker/proxy_name_certs.h"
-#include "proto/validate/acme.h"
 #include "proto/validate/route_on_demand.h"
 
 #include <stdio.h>
@@ -169,21 +168,6 @@ static const struct route_table *next_table(const struct routing *routing,
     return table == NULL ? routing->tables.by_name : table->hh.next;
 }
 
-/* Whether an exact route serves the certificate of an approved name, which must then be renewed. */
-static bool relies_on(const struct routing *routing, const struct route *route,
-                      const struct demand_host *own)
-{
-    if (route->host->name[0] == '*' || !route->terminates_tls ||
-        !admission_same_namespace(route->id, own->route->id)) {
-        return false;
-    }
-    struct routing_mark mark = routing_mark(routing);
-    const Skein__RouteSpec *spec = route_spec(route_object(route));
-    bool has_own = spec->tls->certificate != NULL || acme_is_requested(spec);
-    routing_release(routing, mark);
-    return !has_own;
-}
-
 /* Whether the routes of a host, which is at least as close to a name, keep `own` from having it.
  * Listeners admit hosts separately, but a certificate is valid on every port. */
 static bool outranks(const struct routing *routing, const struct host *host,
@@ -196,7 +180,7 @@ static bool outranks(const struct routing *routing, const struct host *host,
     }
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
         if (is_same_table && route_takes_requests(route, BUILTIN_HTTPS) &&
-            !relies_on(routing, route, own)) {
+            !route_relies_on_demand(routing, route, own->route->id)) {
             return true;
         }
         if (route_takes_requests(route, BUILTIN_BOTH) &&

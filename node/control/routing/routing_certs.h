@@ -119,6 +119,9 @@ size_t certs_choose(const struct routing *routing, const char *namespace_, const
  * cannot be used. */
 struct tls_cert *certs_join(struct cert *const *certs, size_t count);
 
+/* One of the `name_count` names that it is found by. */
+const char *cert_name_at(const struct cert *cert, size_t index);
+
 /* It has begun and has not expired; it is usable. now_s: unix time. */
 bool cert_is_valid(const struct cert *cert, int64_t now_s);
 

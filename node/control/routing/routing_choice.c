@@ -13,6 +13,11 @@
 #include <stdio.h>
 #include <string.h>
 
+const char *cert_name_at(const struct cert *cert, size_t index)
+{
+    return strchr(cert->names[index].bucket->key, '/') + 1;
+}
+
 bool cert_is_valid(const struct cert *cert, int64_t now_s)
 {
     const struct tls_cert_info *info = tls_cert_info(cert->tls);

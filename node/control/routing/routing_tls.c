@@ -173,14 +173,35 @@ const struct route *host_on_demand_route(const struct host *host)
                                                                                             : NULL;
 }
 
+bool route_relies_on_demand(const struct routing *routing, const struct route *route,
+                            const char *id)
+{
+    const char *name = route->host->name;
+    if (name[0] == '*' || !route->terminates_tls || !admission_same_namespace(route->id, id)) {
+        return false;
+    }
+    struct routing_mark mark = routing_mark(routing);
+    bool orders = acme_is_requested(route_spec(route_object(route)));
+    routing_release(routing, mark);
+    const struct cert *named = route_extra(route)->cert;
+    return !orders &&
+           (named == NULL || (acme_issuer(named->object) != NULL && named->name_count == 1 &&
+                              strcmp(cert_name_at(named, 0), name) == 0));
+}
+
 const struct route *name_on_demand_route(const struct routing *routing, const char *id,
-                                         const char *name)
+                                         const char *name, const struct route **ret_exact)
 {
     const struct route_table *table = NULL;
     do {
         char pattern[WIDER_HOST_SIZE];
         (void)snprintf(pattern, sizeof(pattern), "%s", name);
         const struct host *host = host_find(routing, table, pattern);
+        if (ret_exact != NULL) {
+            const struct route *exact = host != NULL ? host_tls_decider(host) : NULL;
+            *ret_exact = exact != NULL && route_relies_on_demand(routing, exact, id) ? exact : NULL;
+            host = *ret_exact != NULL ? NULL : host;
+        }
         while ((host == NULL || host_tls_decider(host) == NULL) && host_widen(pattern)) {
             host = host_find(routing, table, pattern);
         }

@@ -34,10 +34,15 @@ const struct route *host_tls_decider(const struct host *host);
 
 /* The route whose tls.onDemand applies to the host, or NULL. */
 const struct route *host_on_demand_route(const struct host *host);
+/* Whether an exact route serves the certificate that such a route, `id`, has ordered for its host.
+ * That certificate must then still be renewed. */
+bool route_relies_on_demand(const struct routing *routing, const struct route *route,
+                            const char *id);
 /* Such a route, if on some listener it serves a name with the Certificates of the namespace of
- * `id`. The name may be a wildcard. */
+ * `id`. The name may be a wildcard. With `ret_exact`, the search passes an exact route that relies
+ * on the result, and stores that route or NULL there. */
 const struct route *name_on_demand_route(const struct routing *routing, const char *id,
-                                         const char *name);
+                                         const char *name, const struct route **ret_exact);
 /* Why such a route can get no certificate for a name, whatever `ask` says (static), or NULL. */
 const char *on_demand_denial(const Skein__SettingsSpec *settings, const struct route *route,
                              const char *name);

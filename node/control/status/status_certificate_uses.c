@@ -59,8 +59,7 @@ static bool is_served_on_demand(const struct routing *live, const struct cert *c
 {
     bool is = false;
     for (size_t i = 0; i < cert->name_count && !is; i++) {
-        is = name_on_demand_route(live, cert->id, strchr(cert->names[i].bucket->key, '/') + 1) !=
-             NULL;
+        is = name_on_demand_route(live, cert->id, cert_name_at(cert, i), NULL) != NULL;
     }
     return is;
 }

@@ -119,6 +119,10 @@ def status(node, name="customers", namespace="shop"):
     return node.api.get("routes", name, namespace)["status"]
 
 
+def predicted(node, *objects, query=""):
+    return node.api.apply(documents(*objects), f"?dryRun{query}").text
+
+
 def order_count(ca, name):
     return sum(f'"{name}"' in payload for payload in ca.accepted_orders)
 
@@ -326,9 +330,7 @@ def test_writes_that_would_hurt_approved_names_warn(tier, ca, ask):
         document["spec"]["chain"] = "".join(one.pem for one in (leaf, *chain))
         return document
 
-    def warnings(*objects, query=""):
-        return node.api.apply(documents(*objects), f"?dryRun{query}").text
-
+    warnings = functools.partial(predicted, node)
     apply(node, customer("own", issue("own.test", middle), middle))
     for name in ("own", "newer"):
         assert "lacks the intermediate" in warnings(customer(name, issue("own.test", middle)))
@@ -355,9 +357,44 @@ def test_a_name_with_a_route_of_its_own_keeps_renewing(tier, ca, ask):
     assert "issued" in node.ctl("renew", name, "-n", "shop").stdout
     until(lambda: served(tier[1], name, ca.root) != first, "the route serves the renewed certificate")
     assert ask.names.count(name) == 2
+    orphaned = "Route shop/customers, the certificate would expire (Route shop/special)"
+    assert orphaned in predicted(node, customers(), query="&delete=true")
+    assert orphaned in predicted(node, customers(host="*.other.test"))
+    assert orphaned not in predicted(node, customers(host="*.test"))
     exact["spec"]["tls"]["certificate"] = f"acme.{name}"
     apply(node, exact)
-    assert "does not renew" in node.ctl("renew", name, "-n", "shop").stderr
+    assert "issued" in node.ctl("renew", name, "-n", "shop").stdout
+    exact["spec"]["tls"]["certificate"] = "special"
+    apply(node, uploaded("special", name), exact)
+    assert "no route asks for it" in node.ctl("renew", name, "-n", "shop").stderr
+
+
+def test_a_route_that_takes_a_name_from_its_certificate_warns(tier, ca, ask):
+    node, name = tier[0], ask.permit("a.taken.test")
+    served(node, name, ca.root)
+
+    def plain(host, route="taker", namespace="shop", **tls):
+        document = customers(route, host, namespace, tls=tls)
+        del document["spec"]["tls"]["onDemand"]
+        return document
+
+    lost = "would no longer get the certificate that it has on demand"
+    apply(node, uploaded("unrelated", "unrelated.test"))
+    for document in (plain(name, namespace="other"), plain("*.taken.test"), plain("**.taken.test", namespace="other"),
+                     plain(name, certificate="unrelated")):
+        assert f"{name} {lost}" in predicted(node, document), document
+    assert lost in predicted(node, plain("*", "customers"))
+    for objects in ([plain(name)], [plain("b.taken.test", namespace="other")], [plain("*.untaken.test")],
+                    [customers("taker", "*.taken.test")], [customers(respond={"body": "edited"})],
+                    [plain("*.taken.test"), uploaded("taken", "*.taken.test")]):
+        assert "traffic stops" not in predicted(node, *objects), objects
+    apply(node, customers("redirected", "*.taken.test", tls={"insecure": "Redirect"}))
+    assert "plain HTTP would get 404" in predicted(node, plain(name))
+    assert "traffic stops" not in predicted(node, plain(name, insecure="Redirect"))
+    denying = cluster_settings(ca)
+    denying["spec"]["admission"]["deniedDomains"] += [name, "first.test"]
+    assert predicted(node, denying).count("would not be renewed") >= 2
+    node.api.delete("routes", "redirected", "shop")
 
 
 def test_explain_promises_no_certificate_to_a_denied_name(tier):
@@ -430,6 +467,8 @@ def test_strict_sni_refuses_names_without_a_certificate(tier, ca, ask):
         with pytest.raises(ssl.SSLError, match="UNRECOGNIZED_NAME"):
             served(tier[1], "stranger.test")
         assert served(tier[1], ask.permit("strict.test"), ca.root)
+        explained = tier[0].api.call("POST", "/v1/explain", {"host": "a.denied.test", "scheme": "https"}).json()
+        assert "strictSni is set" in explained["result"]
     finally:
         apply(tier[0], cluster_settings(ca))
 
