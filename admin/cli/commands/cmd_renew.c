@@ -40,9 +40,9 @@ static int check_renewable(struct cli *cli, const json_t *certificate)
     if (!is_managed && json_object_get(annotations, ACME_ANNOTATION) != NULL) {
         return cli_fail(cli, CLI_REFUSED,
                         "the cluster does not renew Certificate %s: no route asks for it, Settings "
-                        "deny its name, or the `ask` Backend has refused it\n  If `ask` approves "
-                        "the name again, delete the Certificate. The next handshake orders a new "
-                        "one.",
+                        "deny its name, or the `ask` Backend has refused it\n  To undo a refusal, "
+                        "set tls.acme or tls.clusterCa on the name's own route. If it has none, "
+                        "have `ask` approve the name and delete the Certificate.",
                         name);
     }
     if (!is_managed) {

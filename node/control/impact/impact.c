@@ -369,7 +369,8 @@ static char *regression(struct verdict before, struct verdict after)
     }
     const char *name = lost_name(&before, &after);
     if (name != NULL) {
-        return mem_printf("%s would no longer get the certificate that it has on demand", name);
+        return mem_printf(
+            "names that are served on demand, such as %s, would lose their certificates", name);
     }
     char *text = served_certificates_regression(&before.certificates, &after.certificates);
     if (text != NULL) {
@@ -538,11 +539,9 @@ static bool is_troubled(void *context, const struct route *route)
 {
     const struct assessment *assessment = context;
     struct verdict verdict = judge_route(assessment->after.routing, route);
-    const struct routing *live = assessment->after.live;
     return verdict.outage != NULL || verdict.dead != NULL || verdict.bad_certificate ||
            verdict.missing_ca != NULL ||
-           (verdict.denies_plain && live->certs.on_demand_routes != 0 &&
-            name_on_demand_route(live, route->id, route->host->name, NULL) != NULL);
+           (verdict.denies_plain && assessment->after.live->certs.on_demand_routes != 0);
 }
 
 static void on_takeover(void *context, const struct takeover *takeover)

@@ -378,11 +378,11 @@ def test_a_route_that_takes_a_name_from_its_certificate_warns(tier, ca, ask):
         del document["spec"]["tls"]["onDemand"]
         return document
 
-    lost = "would no longer get the certificate that it has on demand"
+    lost = "would lose their certificates"
     apply(node, uploaded("unrelated", "unrelated.test"))
     for document in (plain(name, namespace="other"), plain("*.taken.test"), plain("**.taken.test", namespace="other"),
                      plain(name, certificate="unrelated")):
-        assert f"{name} {lost}" in predicted(node, document), document
+        assert f"{name}, {lost}" in predicted(node, document), document
     assert lost in predicted(node, plain("*", "customers"))
     for objects in ([plain(name)], [plain("b.taken.test", namespace="other")], [plain("*.untaken.test")],
                     [customers("taker", "*.taken.test")], [customers(respond={"body": "edited"})],
@@ -390,6 +390,7 @@ def test_a_route_that_takes_a_name_from_its_certificate_warns(tier, ca, ask):
         assert "traffic stops" not in predicted(node, *objects), objects
     apply(node, customers("redirected", "*.taken.test", tls={"insecure": "Redirect"}))
     assert "plain HTTP would get 404" in predicted(node, plain(name))
+    assert "plain HTTP would get 404" in predicted(node, plain(name, namespace="other"), uploaded("own", name, "other"))
     assert "traffic stops" not in predicted(node, plain(name, insecure="Redirect"))
     denying = cluster_settings(ca)
     denying["spec"]["admission"]["deniedDomains"] += [name, "first.test"]
