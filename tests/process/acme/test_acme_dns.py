@@ -55,7 +55,7 @@ def hook(webhook, **fields):
 
 
 def configure(node, ca, *providers, admission=None, **acme):
-    document = settings(ca, **{"dns": list(providers), "challenge": "Dns01", **acme})
+    document = settings(ca, **{"dns": list(providers), "challenge": "Dns01", "namespaceOrders": 1000, **acme})
     document["spec"]["admission"] = admission or {}
     return apply(node, document)
 
