@@ -35,6 +35,9 @@ class Lab:
     def start(self, program=SKEIND, address="10.0.0.1", options=()):
         subprocess.run([SKEINCTL, "init", "--name=r1", f"--advertise={address}", f"--config-dir={self.folder}/r1",
                         f"--data-dir={self.folder}/data", *options], check=True, capture_output=True)
+        if program != SKEIND:  # an older release refuses this section
+            settings = self.folder / "r1/skein.yaml"
+            settings.write_text(re.sub(r"confinement:\n(  .*\n)+", "", settings.read_text()))
         with open(self.folder / "log", "wb") as log:
             self.node = self.spawn(program, f"--config={self.folder}/r1/skein.yaml", f"--admin.unix={self.folder}/sock",
                                    "--node.workers=1", stderr=log)
