@@ -27,6 +27,7 @@ foreach(dep libuv libprotobuf-c sqlite3 jansson libnghttp2)
 endforeach()
 pkg_check_modules(yaml REQUIRED IMPORTED_TARGET yaml-0.1)
 pkg_check_modules(openssl REQUIRED IMPORTED_TARGET openssl>=3.0)
+pkg_check_modules(ldns REQUIRED IMPORTED_TARGET ldns>=1.8)
 pkg_check_modules(curl REQUIRED IMPORTED_TARGET libcurl)
 find_path(UTHASH_INCLUDE uthash.h REQUIRED)
 
