@@ -2,7 +2,7 @@
  * The table of kinds. Everything that knows all kinds reads it from here: the API's paths, the
  * CLI's names, the numbers on disk and on the wire.
  *
- * Numbers of kinds to come, so that nobody takes them: 17 to 31 are
+ * Numbers of kinds to come, so that nobody takes them: 18 to 31 are
  * kept for further kinds; 32 to 255 for replicated rows that are not objects (row_kinds.h). A
  * number is never given to another meaning, also when its kind is gone.
  */
@@ -12,6 +12,7 @@
 #include "proto/validate/acme.h"
 #include "proto/validate/alerts.h"
 #include "proto/validate/checks.h"
+#include "proto/validate/dns_zone.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/tracing.h"
@@ -44,6 +45,7 @@ ASSERT_SHAPE(Skein__EndpointDrain);
 ASSERT_SHAPE(Skein__UdpRoute);
 ASSERT_SHAPE(Skein__Policy);
 ASSERT_SHAPE(Skein__AddressList);
+ASSERT_SHAPE(Skein__DnsZone);
 
 static void keep_settings_secrets(ProtobufCMessage *now, const ProtobufCMessage *before)
 {
@@ -240,6 +242,15 @@ const struct kind kinds[] = {
      .descriptor = &skein__address_list__descriptor,
      .validate = validate_address_list,
      .columns = "NETWORKS=status.networks USED-BY=status.usedBy DESCRIPTION=spec.description"},
+    {.number = 17,
+     .name = "DnsZone",
+     .plural = "dnszones",
+     .alias = "dz",
+     .namespaced = false,
+     .descriptor = &skein__dns_zone__descriptor,
+     .validate = validate_dns_zone,
+     .columns = "ZONE=spec.zone NAMES=status.names[].name DELEGATION=status.delegation "
+                "WARNINGS=status.warnings"},
     {.name = NULL},
 };
 

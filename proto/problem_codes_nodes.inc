@@ -106,6 +106,18 @@ X(FailoverAtRisk, FailoverAtRisk, WARNING, 0,
 X(HeartbeatsLost, NodeDown, WARNING, 0,
   "The heartbeats of virtual addresses do not pass between a running node and others.",
   "Allow `cluster.beatBind` (UDP) and `cluster.bind` (TCP) between all nodes.")
+X(DnsPortUnavailable, DnsPortUnavailable, WARNING, 0,
+  "A name server of a DnsZone cannot open its DNS port.",
+  "Follow the message. Beside systemd-resolved, set `listen.dns` to `auto` or to single addresses.")
+X(DnsDelegationWrong, DnsDelegationWrong, WARNING, 0,
+  "The parent of a DnsZone does not delegate it to working nodes. If it only lacks some name servers, this is a notice.",
+  "Create the records that `skeinctl dns` prints, and allow port 53 for UDP and TCP.")
+X(DnsAddressUnreachable, DnsAddressUnreachable, WARNING, 0,
+  "Other nodes cannot connect to an address that DnsZones give for a running node.",
+  "Check that node's public link, firewall and `spec.publicAddresses`.")
+X(DnsNameFault, DnsNameFault, WARNING, 0,
+  "A name of a DnsZone has no node that is ready, or its nodes do not serve the same routes.",
+  "Follow the message. `skeinctl dns` shows the state of each node.")
 X(FirewallUnloadable, FirewallUnloadable, WARNING, 0,
   "The saved nftables ruleset of a node has a table of Skein, and does not load while Skein runs.",
   "Delete the `skein_` tables from the file, and leave them out when you save the ruleset.")

@@ -260,11 +260,14 @@ int cmd_hosts(struct cli *cli);
 int cmd_explain(struct cli *cli);
 /* What a dry run of Shards would move; NULL is accepted. */
 void cli_print_moves(struct cli *cli, const json_t *moves);
-int cmd_conflicts(struct cli *cli);  /* cmd_conflicts.c */
-int cmd_renew(struct cli *cli);      /* cmd_renew.c */
-int cmd_ca(struct cli *cli);         /* cmd_ca.c */
-int cmd_tickets(struct cli *cli);    /* cmd_tickets.c */
-int cmd_vip(struct cli *cli);        /* cmd_vip.c */
+int cmd_conflicts(struct cli *cli); /* cmd_conflicts.c */
+int cmd_renew(struct cli *cli);     /* cmd_renew.c */
+int cmd_ca(struct cli *cli);        /* cmd_ca.c */
+int cmd_tickets(struct cli *cli);   /* cmd_tickets.c */
+int cmd_vip(struct cli *cli);       /* cmd_vip.c */
+int cmd_dns(struct cli *cli);       /* cmd_dns.c */
+/* Waits, for a limited time, until no DNS answer with this drained node can be in a cache. */
+void cli_await_dns_expiry(struct cli *cli, const char *node);
 int cmd_drain(struct cli *cli);      /* cmd_drain.c */
 int cmd_key(struct cli *cli);        /* cmd_key.c */
 int cmd_quarantine(struct cli *cli); /* cmd_quarantine.c */

@@ -40,6 +40,7 @@ static bool kind_is_guarded(const struct kind *kind)
     return kind->descriptor == &skein__token__descriptor ||
            kind->descriptor == &skein__node__descriptor ||
            kind->descriptor == &skein__listener__descriptor ||
+           kind->descriptor == &skein__dns_zone__descriptor ||
            kind->descriptor == &skein__settings__descriptor;
 }
 

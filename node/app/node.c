@@ -20,6 +20,7 @@
 #include "node/control/compile/compile.h"
 #include "node/control/config/peers.h"
 #include "node/control/crash/crash_handler.h"
+#include "node/control/dns/dns_zones.h"
 #include "node/control/failover/drain.h"
 #include "node/control/failover/hangs.h"
 #include "node/control/failover/name_survey.h"
@@ -35,6 +36,7 @@
 #include "node/proxy/cache/proxy_cache.h"
 #include "node/tls/crypto.h"
 #include "proto/codec/json.h"
+#include "proto/validate/acme_dns.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -82,6 +84,12 @@ static void own_ports(struct node *node)
     if (node->control.resolved->admin_listen.sa.sa_family != AF_UNSPEC) {
         routing_tcp_own_port(node->control.routing,
                              addr_port(&node->control.resolved->admin_listen), "admin.listen");
+    }
+    if (node->control.resolved->is_dns_automatic) {
+        routing_dns_own_port(node->control.routing, ACME_DNS_PORT);
+    }
+    for (size_t i = 0; i < node->control.resolved->dns_count; i++) {
+        routing_dns_own_port(node->control.routing, addr_port(&node->control.resolved->dns[i]));
     }
     struct addr bound = node->control.resolved->hop;
     addr_set_port(&bound, addr_port(&hop));
@@ -297,9 +305,15 @@ static void begin_draining(struct node *node)
     node->control.phase = NODE_DRAINING;
     notify_say(&node->notify, "STOPPING=1\nSTATUS=draining");
     node->drain_started_ms = time_mono_ms();
+    uint64_t dns_delay_ms = dns_zones_begin_stop(node->control.dns_zones);
+    node->drain_delay_ms = MAX(dns_delay_ms, (uint64_t)node->control.settings->drain_delay_ms);
+    if (dns_delay_ms > 0) {
+        log_info("serving until DNS answers with this node have expired", "wait_ms=%llu",
+                 (unsigned long long)dns_delay_ms);
+    }
     if (node->control.proxy != NULL) {
-        uint64_t limit_ms = (uint64_t)node->control.settings->drain_delay_ms +
-                            node->control.settings->drain_timeout_ms - SECOND_MS;
+        uint64_t limit_ms =
+            node->drain_delay_ms + node->control.settings->drain_timeout_ms - SECOND_MS;
         proxy_keep_idle_until(node->control.proxy,
                               node->drain_started_ms + MIN(limit_ms, (uint64_t)IDLE_WAIT_MS),
                               node->drain_started_ms + IDLE_READER_MS);
@@ -432,8 +446,7 @@ static void on_second(uv_timer_t *timer)
 
 static bool drained(const struct node *node, uint64_t waited_ms)
 {
-    uint64_t refusing_ms =
-        waited_ms - MIN(waited_ms, (uint64_t)node->control.settings->drain_delay_ms);
+    uint64_t refusing_ms = waited_ms - MIN(waited_ms, node->drain_delay_ms);
     if (refusing_ms < LEAVE_LINGER_MS) {
         return false;
     }
@@ -454,8 +467,7 @@ static bool keeps_accepting(const struct node *node, uint64_t waited_ms)
         const struct gossip_member *member = gossip_member_at(core, i);
         has_substitute = has_substitute || (member->ready && member->state == MEMBER_ALIVE);
     }
-    uint64_t end_ms =
-        (uint64_t)node->control.settings->drain_delay_ms + node->control.settings->drain_timeout_ms;
+    uint64_t end_ms = node->drain_delay_ms + node->control.settings->drain_timeout_ms;
     return node->sockets.stored && node->cloned.problem == NULL &&
            (node->notify.enabled || !has_substitute) && waited_ms + LAST_REQUESTS_MS < end_ms &&
            proxy_has_stream_since(node->control.proxy, node->drain_started_ms);
@@ -469,8 +481,7 @@ static void on_drain(uv_timer_t *timer)
     drain_hand_over(&node->drain);
     bool handing = !vips_are_released(node->control.vips) &&
                    time_mono_ms() < node->drain.hand_over_ms + HAND_OVER_MS;
-    uint64_t end_ms =
-        (uint64_t)node->control.settings->drain_delay_ms + node->control.settings->drain_timeout_ms;
+    uint64_t end_ms = node->drain_delay_ms + node->control.settings->drain_timeout_ms;
     handing = handing || (node->drain_close_ms == 0 && waited_ms + LAST_REQUESTS_MS < end_ms &&
                           vips_awaits_commands(node->control.vips));
     if (node->drain_refusing && drained(node, waited_ms)) {
@@ -479,7 +490,7 @@ static void on_drain(uv_timer_t *timer)
         node_stop(node, NODE_EXIT_OK);
         return;
     }
-    if (handing || waited_ms < node->control.settings->drain_delay_ms) {
+    if (handing || waited_ms < node->drain_delay_ms) {
         upgrade_accept(node); /* the replacement of a deleted pod starts meanwhile */
         return;
     }

@@ -255,6 +255,7 @@ struct node {
     unsigned handles_open;
     uint64_t log_drops_reported;
     uint64_t drain_started_ms;
+    uint64_t drain_delay_ms; /* node.drainDelay, or longer while resolvers may have this node */
     uint64_t drain_close_ms; /* when the listeners close; 0 before sockets_refuse_new */
     bool drain_refusing;     /* proxy_drain was called */
 };

@@ -7,6 +7,7 @@
 #include "node/base/fd_message.h"
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
+#include "node/control/dns/dns_zones.h"
 #include "node/control/failover/endpoint_sample.h"
 #include "node/control/failover/vips.h"
 #include "node/control/limits/lease_sync.h"
@@ -453,6 +454,7 @@ static void commit(struct node *node)
     replica_copy_abort(node);
     write_track_abort(&node->control);
     purges_abort(node->control.purges);
+    dns_zones_retire(node->control.dns_zones);
     inherited_filter(node->inherited, keep_none, NULL);
     replica_stop(node);
     vips_send_claims(node->control.vips, &upgrade->channel, upgrade->passes_anycast,

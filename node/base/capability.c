@@ -41,6 +41,7 @@ static const char *first_version(enum capability capability)
         return "0.5.0";
     case CAPABILITY_INCIDENTS:
     case CAPABILITY_REQUESTED_CERTS:
+    case CAPABILITY_DNS_ZONES:
         return "0.6.0";
     }
     return SKEIN_VERSION;

@@ -37,6 +37,7 @@ enum capability {
     CAPABILITY_APP_ORIGINS, /* CORS origins such as capacitor://localhost and null */
     CAPABILITY_INCIDENTS,
     CAPABILITY_REQUESTED_CERTS, /* also named issuers, on-demand TLS and intermediate CAs */
+    CAPABILITY_DNS_ZONES,
 };
 
 /* The version of a member is empty until gossip reports it. Both functions then return false. */

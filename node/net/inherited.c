@@ -102,9 +102,14 @@ void inherited_add(struct inherited *inherited, int fd, const char *name)
     append(inherited, item);
 }
 
+struct inherited *inherited_new(void)
+{
+    return mem_new(sizeof(struct inherited));
+}
+
 struct inherited *inherited_read(void)
 {
-    struct inherited *inherited = mem_new(sizeof(*inherited));
+    struct inherited *inherited = inherited_new();
     char **names = NULL;
     int count = sd_listen_fds_with_names(1, &names);
     if (count < 0) {

@@ -24,6 +24,9 @@ struct inherited_socket {
     uint32_t next; /* the index of the next socket in its hash bucket, plus one */
 };
 
+/* An empty set. */
+struct inherited *inherited_new(void);
+
 /* The sockets of sd_listen_fds(3), whose variables leave the environment. Never NULL. */
 struct inherited *inherited_read(void);
 

@@ -213,7 +213,7 @@ static void normalise_server(char *text)
     }
 }
 
-static void normalise_name(char *text)
+void acme_dns_normalise_name(char *text)
 {
     normalise_server(text);
     size_t len = text != NULL ? strlen(text) : 0;
@@ -233,15 +233,16 @@ void acme_dns_normalise(Skein__Acme *acme)
 {
     for (size_t i = 0; acme != NULL && i < acme->n_dns; i++) {
         Skein__AcmeDns *provider = acme->dns[i];
-        normalise_list(provider->domains, provider->n_domains, normalise_name);
-        normalise_list(provider->cname_domains, provider->n_cname_domains, normalise_name);
+        normalise_list(provider->domains, provider->n_domains, acme_dns_normalise_name);
+        normalise_list(provider->cname_domains, provider->n_cname_domains, acme_dns_normalise_name);
         normalise_list(provider->resolvers, provider->n_resolvers, normalise_server);
         normalise_list(provider->check_servers, provider->n_check_servers, normalise_server);
+        acme_dns_normalise_name(provider->dns_zone);
         if (provider->rfc2136 != NULL) {
             normalise_server(provider->rfc2136->server);
-            normalise_name(provider->rfc2136->key_name);
-            normalise_name(provider->rfc2136->algorithm);
-            normalise_name(provider->rfc2136->zone);
+            acme_dns_normalise_name(provider->rfc2136->key_name);
+            acme_dns_normalise_name(provider->rfc2136->algorithm);
+            acme_dns_normalise_name(provider->rfc2136->zone);
             strip_spaces(provider->rfc2136->secret, true);
         }
         if (provider->webhook != NULL) {
@@ -363,8 +364,14 @@ static void check_provider(struct faults *faults, const Skein__Acme *acme,
     check_each(faults, "resolvers", provider->resolvers, provider->n_resolvers, check_dns_server);
     check_each(faults, "checkServers", provider->check_servers, provider->n_check_servers,
                check_dns_server);
-    if ((provider->rfc2136 != NULL) + (provider->webhook != NULL) + (provider->command != 0) != 1) {
-        fault_add(faults, "expected either rfc2136 or webhook, or command: true");
+    int mechanisms = (provider->rfc2136 != NULL) + (provider->webhook != NULL) +
+                     (provider->command != 0) + (provider->dns_zone != NULL);
+    if (mechanisms != 1) {
+        fault_add(faults, "expected either rfc2136 or webhook, or command: true, or dnsZone");
+    } else if (provider->dns_zone != NULL &&
+               (!acme_dns_is_name(provider->dns_zone) || strchr(provider->dns_zone, '.') == NULL)) {
+        fault_field(faults, "dnsZone",
+                    "expected the spec.zone of a DnsZone, such as lb.example.com");
     } else if (provider->rfc2136 != NULL) {
         check_rfc2136(faults, provider->rfc2136);
     } else if (provider->webhook != NULL) {

@@ -15,6 +15,9 @@ enum { ACME_DNS_PORT = 53, ACME_DNS_PROVIDERS_MAX = 16 };
 /* Whether the text is a DNS name of lowercase letters, digits, '-' and '_', without a final dot. */
 bool acme_dns_is_name(const char *text);
 
+/* Removes spaces around the name and its final dot, and makes it lowercase. NULL is accepted. */
+void acme_dns_normalise_name(char *text);
+
 /* Whether `name` is `domain` or below it. "*.example.com" covers only the names below. */
 bool acme_dns_is_within(const char *name, const char *domain);
 

@@ -13,6 +13,7 @@
 #include "proto/validate/acme_dns.h"
 #include "proto/validate/alerts.h"
 #include "proto/validate/certificate_request.h"
+#include "proto/validate/dns_zone.h"
 #include "proto/validate/listener.h"
 #include "proto/validate/rate_limit.h"
 #include "proto/validate/route_auth.h"

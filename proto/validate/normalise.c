@@ -14,6 +14,7 @@
 #include "proto/validate/ca_names.h"
 #include "proto/validate/certificate_request.h"
 #include "proto/validate/cluster_ca.h"
+#include "proto/validate/dns_zone.h"
 #include "proto/validate/private_keys.h"
 #include "proto/validate/route_auth.h"
 
@@ -209,6 +210,10 @@ void object_normalise(const struct kind *kind, ProtobufCMessage *message)
         normalise_settings((Skein__Settings *)(void *)message);
     } else if (kind->descriptor == &skein__address_list__descriptor) {
         address_list_normalise(((Skein__AddressList *)(void *)message)->spec);
+    } else if (kind->descriptor == &skein__dns_zone__descriptor) {
+        dns_zone_normalise(((Skein__DnsZone *)(void *)message)->spec);
+    } else if (kind->descriptor == &skein__node__descriptor) {
+        public_addresses_normalise(((Skein__Node *)(void *)message)->spec);
     }
 }
 

@@ -8,6 +8,7 @@
 #include "proto/fault.h"
 #include "proto/selector.h"
 #include "proto/validate/checks.h"
+#include "proto/validate/dns_zone.h"
 #include "proto/validate/route_cache.h"
 
 #include <string.h>
@@ -123,6 +124,7 @@ void validate_node(const ProtobufCMessage *message, struct faults *faults)
     }
     size_t mark = faults_enter(faults, "spec");
     check_labels(faults, "labels", spec->labels, spec->n_labels, false);
+    public_addresses_check(faults, spec);
     faults_leave(faults, mark);
 }
 

@@ -6,7 +6,7 @@
  * and to a signed update. Text for logs and status must be printable ASCII.
  */
 #include "node/base/mem.h"
-#include "node/control/acme/dns01.h"
+#include "node/control/dns/dns_client.h"
 #include "proto/validate/acme_dns.h"
 
 #include <string.h>

@@ -38,7 +38,7 @@ LAYERS = {
                    "filter cache auth limits", "upstream", "client", "tcp", "udp", "quic"),
     "node/control": ("module", "cluster", "config", "compile", "routing", "ownership", "status", "explain", "failover",
                      "keys", "impact", "history", "conflicts", "writes", "purge", "bans", "traffic", "guard", "crash",
-                     "ondemand", "acme", "limits", "oidc", "crls", "policy", "join", "confinement", "problems",
+                     "dns", "ondemand", "acme", "limits", "oidc", "crls", "policy", "join", "confinement", "problems",
                      "incidents"),
 }
 
@@ -96,6 +96,7 @@ LIBRARY_HEADERS = {
     r"apr_.*": {"node/auth"},
     r"pcre2\.h": {"node/base"},
     r"seccomp\.h": {"node/confine"},
+    r"ldns/.*": {"node/control"},
     r"sqlite3\.h": {"store"},
     r"(google/)?protobuf-c/.*": {"proto", "gossip/net", "admin/server", "admin/cli", "node/control", "node/app"},
     r"jansson\.h": {"node/auth", "proto", "admin/import", "admin/server", "admin/cli", "admin/kube", "node/control", "node/app"},

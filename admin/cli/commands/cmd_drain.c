@@ -109,9 +109,14 @@ static int post_endpoint(struct cli *cli, bool drain)
 
 int cmd_drain(struct cli *cli)
 {
-    return node_name(&cli->args) == NULL
-               ? post_endpoint(cli, true)
-               : post(cli, "/drain", "is draining: see \"skeinctl cluster\"");
+    if (node_name(&cli->args) == NULL) {
+        return post_endpoint(cli, true);
+    }
+    int code = post(cli, "/drain", "is draining: see \"skeinctl cluster\"");
+    if (code == CLI_OK) {
+        cli_await_dns_expiry(cli, node_name(&cli->args));
+    }
+    return code;
 }
 
 int cmd_undrain(struct cli *cli)

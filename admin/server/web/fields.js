@@ -19,6 +19,7 @@ export const SPEC_ORDER = {
   AddressList: ["networks", "allowNamespaces", "description", "digest", "packed"],
   Settings: ["dotSegments", "mergeSlashes", "retries", "balance", "healthCheck", "tls", "hsts", "requiredHsts", "acme", "clusterCa", "trustedProxies", "admission", "endpointPolicy", "denyFrom", "forwarded", "headers", "uniqueId", "headerNameCase", "compression", "timeouts", "limits", "namespaceQuota", "errorPages", "cache", "accessLog", "captures", "tracing", "alerts", "emptyRequests", "closedClient", "encryptForwarding", "blockCrashingRoutes", "forgetDeadMembersAfter"],
   Shard: ["routeSelector", "namespaceSelector", "nodeSelector", "owners", "domain", "mode", "description"],
-  Node: ["labels", "drain"],
+  Node: ["labels", "drain", "publicAddresses"],
   VirtualAddress: ["address", "interface", "shard", "nodeSelector", "prefer", "quorum", "mode", "detectionTime", "spreadBy", "multipath"],
+  DnsZone: ["zone", "ttl", "names", "nameServers", "resolvers"],
 };

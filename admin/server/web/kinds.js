@@ -185,6 +185,16 @@ export const kinds = {
       State: state("ok"),
     },
   },
+  dnszones: {
+    title: "DNS zones",
+    name: "DnsZone",
+    columns: {
+      Zone: ({ spec }) => spec.zone,
+      Answer: ({ status = {} }) => (status.names?.[0]?.addresses ?? []).join(", "),
+      Delegation: ({ status = {} }) => status.delegation ?? "",
+      State: state("ok"),
+    },
+  },
   shards: {
     title: "Shards",
     name: "Shard",

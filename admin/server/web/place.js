@@ -10,7 +10,7 @@ export const PAGES = {
   routes: { title: "Routes", kinds: ["routes", "tcproutes", "udproutes", "policies", "addresslists"] },
   backends: { title: "Backends", kinds: ["backends"] },
   certificates: { title: "Certificates", kinds: ["certificates"] },
-  nodes: { title: "Nodes", kinds: ["virtualaddresses", "shards", "listeners", "namespaces", "settings"] },
+  nodes: { title: "Nodes", kinds: ["virtualaddresses", "dnszones", "shards", "listeners", "namespaces", "settings"] },
   changes: { title: "Changes", kinds: [] },
 };
 

@@ -250,20 +250,62 @@ static bool add_name_servers(struct dns_locator *locator, json_t *dns)
                       zone);
 }
 
+static bool select_http(json_t *record)
+{
+    field_set_text(record, "type", ACME_HTTP_01);
+    (void)json_object_del(record, "dns");
+    return true;
+}
+
+/*
+ * Follows CNAMEs into the nodes' own zone, and stops there, so that no resolver caches that the
+ * record is missing. Every running node has the value once it is saved, so no server is checked
+ * by default.
+ */
+static bool locate_in_own_zone(struct dns_locator *locator, json_t *record, char name[NS_MAXDNAME])
+{
+    const char *zone = locator->provider->dns_zone;
+    json_t *dns = json_object_get(record, "dns");
+    bool is_optional = json_is_true(json_object_get(dns, "optional"));
+    for (size_t i = 0; !acme_dns_is_within(name, zone); i++) {
+        bool is_found = try_lookup(locator, name, ns_t_cname);
+        if (is_found && i < CNAMES_MAX && acme_dns_is_name(locator->response.alias)) {
+            memcpy(name, locator->response.alias, NS_MAXDNAME);
+        } else if (is_optional) {
+            return select_http(record);
+        } else if (!is_found) {
+            return DNS01_FAIL(locator->session, "cannot look up %s: %s", name, locator->error.text);
+        } else {
+            const char *host = text_at(record, "host");
+            host += host[0] == '*' ? 2 : 0;
+            return DNS01_FAIL(locator->session,
+                              "_acme-challenge.%s does not lead into the DnsZone; make it a CNAME "
+                              "to %s._acme.%s",
+                              host, host, zone);
+        }
+    }
+    field_set_text(dns, "zone", zone);
+    field_set_text(dns, "name", name);
+    (void)json_object_set_new(dns, "servers", json_array());
+    return add_check_servers(locator, dns);
+}
+
 static bool locate(struct dns_locator *locator, json_t *record, json_t *dns)
 {
     const Skein__AcmeDns *provider = locator->provider;
     const char *host = text_at(record, "host");
-    if (json_is_true(json_object_get(dns, "optional")) && may_hide_host(locator, host)) {
-        field_set_text(record, "type", ACME_HTTP_01);
-        (void)json_object_del(record, "dns");
-        return true;
+    if (provider->dns_zone == NULL && json_is_true(json_object_get(dns, "optional")) &&
+        may_hide_host(locator, host)) {
+        return select_http(record);
     }
     char name[NS_MAXDNAME];
     (void)snprintf(name, sizeof(name), "_acme-challenge.%s", host[0] == '*' ? host + 2 : host);
     if (!acme_dns_is_name(name)) {
         return DNS01_FAIL(locator->session, "the name of the record would exceed %d bytes",
                           NAME_LONG_MAX_BYTES);
+    }
+    if (provider->dns_zone != NULL) {
+        return locate_in_own_zone(locator, record, name);
     }
     bool needs_zone = provider->webhook == NULL || provider->n_check_servers == 0;
     if (!follow_cnames(locator, name) || (needs_zone && !find_zone(locator, name, dns))) {

@@ -1,6 +1,7 @@
 /*
  * Adds and removes one TXT value, by a signed DNS update (RFC 2136), by a request to a webhook
- * that has the interface of lego's `httpreq` provider, or by a command.
+ * that has the interface of lego's `httpreq` provider, or by a command. The nodes serve the value
+ * of a provider with `dnsZone` from its txt record, so nothing is left to do for those.
  */
 #include "node/base/mem.h"
 #include "node/base/rng.h"
@@ -23,7 +24,7 @@ const Skein__AcmeDns *dns01_provider(struct acme_session *session, const json_t 
     const Skein__AcmeWebhook *webhook = provider != NULL ? provider->webhook : NULL;
     bool is_usable =
         update != NULL ? update->key_name != NULL : webhook != NULL && webhook->url != NULL;
-    if (provider == NULL || (!is_usable && !provider->command)) {
+    if (provider == NULL || (!is_usable && !provider->command && provider->dns_zone == NULL)) {
         (void)DNS01_FAIL(session, "this node cannot use the provider %s", text_at(dns, "provider"));
         return NULL;
     }
@@ -42,6 +43,9 @@ json_t *dns01_destination(const Skein__AcmeDns *provider)
     const Skein__AcmeRfc2136 *update = provider->rfc2136;
     if (provider->command) {
         return json_pack("{s:s?}", "command", provider->name); /* the program gets the name */
+    }
+    if (provider->dns_zone != NULL) {
+        return json_pack("{s:s}", "dnsZone", provider->dns_zone);
     }
     return update != NULL
                ? json_pack("[s?s?]", update->server, update->key_name)
@@ -187,7 +191,7 @@ static int change_record(struct acme_session *session, json_t *record, const jso
         rc = send_update(session, provider->rfc2136, &update, &err);
     } else if (provider->command) {
         rc = dns01_run_command(session, &update, provider->name, record, &err);
-    } else {
+    } else if (provider->webhook != NULL) {
         rc = call_webhook(session, provider->webhook, &update, &err);
     }
     if (rc != RC_OK && provider->rfc2136 != NULL) {

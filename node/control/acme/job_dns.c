@@ -12,6 +12,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/acme/dns01.h"
 #include "node/control/acme/job.h"
+#include "node/control/dns/dns_zones.h"
 #include "node/control/routing/routing_egress.h"
 
 enum {
@@ -78,8 +79,20 @@ static void filter_servers(const struct acme_job *job)
 
 /* ---- an order ---- */
 
+static void check_own_zone(const struct acme_job *job)
+{
+    const Skein__AcmeDns *provider = acme_dns_find(job->session->config, job->provider);
+    if (job->session->failure == ACME_OK && dns_of(job) != NULL && provider->dns_zone != NULL &&
+        !dns_zones_have(job->acme->control->dns_zones, provider->dns_zone)) {
+        (void)DNS01_FAIL(job->session,
+                         "no DnsZone has the spec.zone %s, which the provider %s names",
+                         provider->dns_zone, provider->name);
+    }
+}
+
 static void finish_locating(struct acme_job *job)
 {
+    check_own_zone(job);
     filter_servers(job);
     if (!has_failed(job, ACME_DNS_LOOKUP)) {
         job->uses_dns = dns_of(job) != NULL;
@@ -164,9 +177,11 @@ void job_dns_present(struct acme_job *job)
     acme_digest(identity, strlen(identity), digest);
     mem_free(identity);
     (void)json_object_set_new(dns, "txt", json_sprintf(ACME_TXT_PREFIX "%s", digest));
-    bool is_update = acme_dns_find(job->session->config, job->provider)->rfc2136 != NULL;
-    field_set_number(txt, "lateUntil",
-                     time_wall_ms() + (is_update ? LATE_UPDATE_MS : LATE_WEBHOOK_MS));
+    const Skein__AcmeDns *provider = acme_dns_find(job->session->config, job->provider);
+    if (provider->dns_zone == NULL) {
+        uint64_t late_ms = provider->rfc2136 != NULL ? LATE_UPDATE_MS : LATE_WEBHOOK_MS;
+        field_set_number(txt, "lateUntil", time_wall_ms() + late_ms);
+    }
     job->is_first_write = !field_exists(job->acme->records.by_id, text_at(dns, "txt"));
     job_save(job, json_pack("{s:o}", text_at(dns, "txt"), txt), present_record);
 }

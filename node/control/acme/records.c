@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/row_seal.h"
+#include "node/control/dns/dns_zones.h"
 #include "node/control/writes/writes.h"
 #include "node/proxy/worker/proxy_challenges.h"
 
@@ -98,6 +99,11 @@ void records_apply(struct acme_records *records, const char *id, const struct ro
     set_member(records->by_id, id, record);
     for (size_t i = 0; i < RECORD_SUBSETS; i++) {
         set_member(records->subsets[i], id, belongs[i] ? record : NULL);
+    }
+    if (belongs[RECORDS_TXT]) {
+        bool is_own = value_at(record, "destination.dnsZone") != NULL;
+        dns_zones_set_text(records->control->dns_zones, id, is_own ? text_at(record, "name") : NULL,
+                           text_at(record, "value"));
     }
     json_decref(record);
     if (had_challenge || belongs[RECORDS_CHALLENGED]) {

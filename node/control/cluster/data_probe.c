@@ -33,6 +33,7 @@ struct probe_target {
     bool dead;
     bool alive;
     bool unreachable;
+    bool has_responded;
     bool listed; /* it is still a member */
     bool lost;   /* on_lost was called, and probing has stopped */
     bool logged;
@@ -115,6 +116,7 @@ static void note_response(struct data_probes *probes, struct probe_target *targe
 {
     char text[ADDR_TEXT_MAX];
     close_probes(target);
+    target->has_responded = true;
     target->silent_ticks = 0;
     target->pause_ticks = PAUSE_TICKS;
     if (target->alive) {
@@ -237,7 +239,7 @@ void data_probes_update(struct data_probes *probes, const struct owner_candidate
     HASH_ITER (hh, probes->targets, target, next) {
         target->dead = target->dead || !target->listed;
         target->alive = target->alive && target->listed;
-        if (!target->listed && (target->lost || target->logged)) {
+        if (!target->listed && (target->lost || target->logged || probes->ops->on_lost == NULL)) {
             remove_target(probes, target);
         }
     }
@@ -248,6 +250,13 @@ bool data_probes_is_unreachable(const struct data_probes *probes, uint64_t membe
     struct probe_target *target = NULL;
     HASH_FIND(hh, probes->targets, &member, sizeof(member), target);
     return target != NULL && target->unreachable && !target->dead;
+}
+
+bool data_probes_has_responded(const struct data_probes *probes, uint64_t member)
+{
+    struct probe_target *target = NULL;
+    HASH_FIND(hh, probes->targets, &member, sizeof(member), target);
+    return target != NULL && target->has_responded;
 }
 
 struct data_probes *data_probes_new(uv_loop_t *loop, const struct data_probe_ops *ops, void *arg)

@@ -19,7 +19,8 @@
 struct data_probes;
 
 struct data_probe_ops {
-    /* Runs from a timer, once each time that a member is lost. `data_addr` is borrowed. */
+    /* Runs from a timer, once each time that a member is lost. `data_addr` is borrowed. It may be
+     * NULL if all members are given as alive. */
     void (*on_lost)(void *arg, uint64_t member, const struct addr *data_addr);
     /* Runs from a timer, when a member has become unreachable or reachable. */
     void (*on_change)(void *arg);
@@ -37,5 +38,7 @@ void data_probes_update(struct data_probes *probes, const struct owner_candidate
                         size_t count);
 
 bool data_probes_is_unreachable(const struct data_probes *probes, uint64_t member);
+/* Whether any probe has succeeded since the member was first listed. */
+bool data_probes_has_responded(const struct data_probes *probes, uint64_t member);
 
 #endif

@@ -35,6 +35,7 @@ enum fact_topic {
     FACT_ACME_COMMAND = 25,  /* key empty; present if the node has acme.dnsCommand */
     FACT_ADMIN_PORT = 37,    /* key empty: admin.listen as text; failover/admin_ports.c */
     FACT_CONFINEMENT = 41,   /* key empty: ConfinementFact */
+    FACT_DNS = 42,           /* key empty: DnsFact */
 };
 
 enum {

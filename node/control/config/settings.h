@@ -48,6 +48,7 @@ struct settings {
     struct text_list listen_https;    /* where clients speak TLS */
     char *tls_key_log;                /* file for debugging; "": none */
     struct text_list listen_tcp;      /* IP addresses on which ports of TcpRoutes open */
+    struct text_list listen_dns;      /* addresses, or only "auto" */
     char *listen_cluster;             /* "": host of cluster_bind, any port */
     uint32_t listen_cluster_udp_port; /* 0: automatic */
     struct text_list public_ports;    /* "LOCAL:PUBLIC" */
@@ -109,7 +110,10 @@ struct settings {
 struct settings_resolved {
     struct addr http[SETTINGS_LIST_MAX];
     struct addr https[SETTINGS_LIST_MAX];
-    struct addr tcp[SETTINGS_LIST_MAX];          /* port 0 */
+    struct addr tcp[SETTINGS_LIST_MAX]; /* port 0 */
+    struct addr dns[SETTINGS_LIST_MAX];
+    size_t dns_count;                            /* 0 with is_dns_automatic */
+    bool is_dns_automatic;                       /* listen.dns is "auto" */
     uint16_t public_ports[SETTINGS_LIST_MAX][2]; /* local, public */
     struct addr cluster_bind;
     struct addr hop;               /* where other nodes hand over traffic; its port may be 0 */

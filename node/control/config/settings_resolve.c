@@ -10,11 +10,13 @@
 #include "node/base/ascii.h"
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
+#include "proto/validate/acme_dns.h"
 
 #include <errno.h>
 #include <net/if.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <unistd.h>
 
 static int parse_one(const char *setting, const char *text, struct addr *ret_addr,
@@ -262,6 +264,24 @@ static int check_placement(const struct settings *settings, struct err_info *err
     return RC_OK;
 }
 
+static int resolve_dns(const struct settings *settings, struct settings_resolved *resolved,
+                       struct err_info *err)
+{
+    const struct text_list *list = &settings->listen_dns;
+    resolved->is_dns_automatic = list->count == 1 && strcasecmp(list->items[0], "auto") == 0;
+    resolved->dns_count = resolved->is_dns_automatic ? 0 : list->count;
+    for (size_t i = 0; i < resolved->dns_count; i++) {
+        if (!nameserver_parse(list->items[i], &resolved->dns[i])) {
+            return err_set(
+                err, RC_INVALID,
+                "listen.dns: \"%.80s\" is not auto, off or an address such as 192.0.2.1, "
+                "0.0.0.0:53 or [::]:53",
+                list->items[i]);
+        }
+    }
+    return RC_OK;
+}
+
 /* Addresses without ports, and networks. */
 static int resolve_lists(const struct settings *settings, struct settings_resolved *resolved,
                          struct err_info *err)
@@ -295,7 +315,7 @@ static int resolve_lists(const struct settings *settings, struct settings_resolv
         resolved->public_ports[i][0] = (uint16_t)local;
         resolved->public_ports[i][1] = (uint16_t)outer;
     }
-    return RC_OK;
+    return resolve_dns(settings, resolved, err);
 }
 
 static int check_admin_tls(const struct settings *settings, struct settings_resolved *resolved,

@@ -45,6 +45,10 @@ const struct setting settings_table[] = {
     {"listen.tcp", SETTING_LIST, FIELD(listen_tcp), "0.0.0.0", "127.0.0.1",
      "IP addresses on which the ports of TcpRoutes and UdpRoutes open; `off` disables them on this "
      "node."},
+    {"listen.dns", SETTING_LIST, FIELD(listen_dns), "auto", "127.0.0.1:8053",
+     "Addresses on which the node answers for DnsZones, over UDP and TCP, or `off`. They open only "
+     "while a DnsZone exists. `auto` is port 53 of the addresses that the zone gives for the "
+     "node."},
     {"listen.cluster", SETTING_TEXT, FIELD(listen_cluster), "", NULL,
      "TCP address for traffic that other nodes forward. Set it if a firewall must allow the port. "
      "Default: the host of `cluster.bind` and any port."},

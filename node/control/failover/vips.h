@@ -60,6 +60,9 @@ const char *vips_held_only_by(const struct vips *vips, uint64_t member,
                               bool (*stays)(const void *arg, const struct gossip_member *other),
                               const void *arg);
 
+/* Whether the member holds the VirtualAddress with this name. NULL is accepted. */
+bool vips_is_held_by(const struct vips *vips, const char *name, const struct gossip_member *member);
+
 /* Whether the keeper's heartbeat thread has run within the last seconds. NULL is accepted. */
 bool vips_has_heartbeats(const struct vips *vips);
 

@@ -89,6 +89,12 @@ static bool holds(const struct vips *vips, const struct vip_entry *entry,
                                  vips_told_read(vips, entry->key, member->id, &told) && told.holds;
 }
 
+bool vips_is_held_by(const struct vips *vips, const char *name, const struct gossip_member *member)
+{
+    const struct vip_entry *entry = vips != NULL ? vips_set_named(&vips->set, name) : NULL;
+    return entry != NULL && holds(vips, entry, member);
+}
+
 const char *vips_held_only_by(const struct vips *vips, uint64_t member,
                               bool (*stays)(const void *arg, const struct gossip_member *other),
                               const void *arg)

@@ -11,8 +11,7 @@
 
 enum { WARNINGS_MAX = 20 };
 
-/* The object as it is after `changes`; NULL if it does not exist then. */
-static const void *find(struct objects *objects, const struct change_set *changes,
+const void *impact_find(struct objects *objects, const struct change_set *changes,
                         const char *kind_name, const char *id)
 {
     const struct kind *kind = kind_by_name(kind_name);
@@ -33,8 +32,8 @@ bool impact_is_drained(struct objects *objects, const struct change_set *changes
                        const struct owner_member *member)
 {
     char id[MEMBER_ID_TEXT_MAX];
-    return drains(find(objects, changes, "Node", member->name)) ||
-           drains(find(objects, changes, "Node", status_member_id(member->id, id)));
+    return drains(impact_find(objects, changes, "Node", member->name)) ||
+           drains(impact_find(objects, changes, "Node", status_member_id(member->id, id)));
 }
 
 static bool selects(const char *text, const struct owner_member *member)
@@ -47,11 +46,11 @@ static bool selects(const char *text, const struct owner_member *member)
     return matches;
 }
 
-/* Why no node may hold the address; NULL if one may. A Failover address stays on a drained node. */
-static const char *why_vacant(const struct preview *preview, const Skein__VirtualAddressSpec *spec)
+/* A Failover address stays on a drained node. */
+const char *impact_why_vacant(const struct preview *preview, const Skein__VirtualAddressSpec *spec)
 {
     const Skein__Shard *shard =
-        spec->shard != NULL ? find(preview->objects, &preview->changes, "Shard", spec->shard)
+        spec->shard != NULL ? impact_find(preview->objects, &preview->changes, "Shard", spec->shard)
                             : NULL;
     if (spec->shard != NULL && shard == NULL) {
         return "the Shard in spec.shard does not exist";
@@ -84,7 +83,7 @@ struct holder_check {
 static const Skein__VirtualAddressSpec *spec_in(const struct preview *preview, const char *id)
 {
     const Skein__VirtualAddress *object =
-        find(preview->objects, &preview->changes, "VirtualAddress", id);
+        impact_find(preview->objects, &preview->changes, "VirtualAddress", id);
     return object != NULL ? object->spec : NULL;
 }
 
@@ -104,11 +103,11 @@ static void assess(struct holder_check *check, const char *id)
     if (next == NULL) {
         return;
     }
-    const char *reason = why_vacant(check->after, next);
+    const char *reason = impact_why_vacant(check->after, next);
     if (reason == NULL && changes_to_unknown_interface(old, next)) {
         reason = "this node lacks spec.interface, and the others may lack it too";
     }
-    if (reason != NULL && (old == NULL || why_vacant(check->before, old) == NULL) &&
+    if (reason != NULL && (old == NULL || impact_why_vacant(check->before, old) == NULL) &&
         check->count++ < WARNINGS_MAX) {
         impact_warn(check->warnings, WARNING_TRAFFIC,
                     json_sprintf("no node can hold VirtualAddress %s: %s", id, reason));
@@ -141,6 +140,7 @@ void impact_assess_holders(const struct preview *before, const struct preview *a
             assess(&check, change->id);
         }
     }
+    impact_assess_dns(before, after, warnings);
     if (affects_all) {
         objects_each(after->objects, kind_by_name("VirtualAddress"), NULL, assess_unchanged,
                      &check);

@@ -329,4 +329,14 @@ bool impact_is_drained(struct objects *objects, const struct change_set *changes
 void impact_assess_holders(const struct preview *before, const struct preview *after,
                            json_t *warnings);
 
+/* The message of the object as it is after `changes`; NULL if it does not exist then. */
+const void *impact_find(struct objects *objects, const struct change_set *changes,
+                        const char *kind_name, const char *id);
+/* Why no node may hold the address; NULL if one may. */
+const char *impact_why_vacant(const struct preview *preview, const Skein__VirtualAddressSpec *spec);
+
+/* ---- impact_dns.c ---- */
+
+void impact_assess_dns(const struct preview *before, const struct preview *after, json_t *warnings);
+
 #endif

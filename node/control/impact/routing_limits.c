@@ -12,6 +12,7 @@
 #include "node/control/routing/routing_int.h"
 #include "node/vip/claim.h"
 #include "proto/compat/features.h"
+#include "proto/validate/dns_zone.h"
 #include "proto/validate/validate.h"
 
 #include <stdio.h>
@@ -125,6 +126,10 @@ static void count_object(const struct routing *routing, const struct objects *ob
         set = use_set(sets, kind, mem_strdup("the cluster"));
         set->stored = objects_count(objects, kind);
         set->limit = CLAIM_VIPS_MAX;
+    } else if (kind->descriptor == &skein__dns_zone__descriptor) {
+        set = use_set(sets, kind, mem_strdup("the cluster"));
+        set->stored = objects_count(objects, kind);
+        set->limit = DNS_ZONES_MAX;
     } else {
         return;
     }

@@ -24,6 +24,7 @@
     X(vips)                                                                                        \
     X(default_cert)                                                                                \
     X(admin_cert)                                                                                  \
+    X(dns_zones) /* after ownership and vips, whose state it publishes */                          \
     X(on_demand) /* before acme, which orders from its approvals */                                \
     X(acme)                                                                                        \
     X(tier) /* measures traffic for guards, and begins status.problems */                          \

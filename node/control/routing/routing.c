@@ -471,6 +471,8 @@ void routing_change(struct routing *routing, const struct object *now, const str
         certs_change(routing, now, before);
     } else if (kind->descriptor == &skein__address_list__descriptor) {
         lists_change(routing, now, before);
+    } else if (kind->descriptor == &skein__dns_zone__descriptor) {
+        port_routes_follow_dns_zone(routing, now != NULL, before != NULL);
     } else if (kind->descriptor == &skein__settings__descriptor) {
         udp_routes_follow_settings(routing, now);
         routing->settings = now;

@@ -187,6 +187,8 @@ void routing_certs_tick(struct routing *routing);
 void routing_tcp_own_port(struct routing *routing, uint16_t port, const char *setting);
 /* The same for a UDP port, which no UdpRoute gets. */
 void routing_udp_own_port(struct routing *routing, uint16_t port, const char *setting);
+/* The same for both protocols, but only while a DnsZone exists. */
+void routing_dns_own_port(struct routing *routing, uint16_t port);
 
 /* Of one backend (by "namespace/name"), O(its endpoints). */
 struct routing_pool_view {

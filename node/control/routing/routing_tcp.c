@@ -229,6 +229,15 @@ void udp_routes_follow_settings(struct routing *routing, const struct object *se
     }
 }
 
+void port_routes_follow_dns_zone(struct routing *routing, bool exists, bool existed)
+{
+    bool had_zones = routing->tcp.dns_zone_count > 0;
+    routing->tcp.dns_zone_count += (size_t)exists - (size_t)existed;
+    if (had_zones != (routing->tcp.dns_zone_count > 0)) {
+        routing_tcp_mark_all(routing);
+    }
+}
+
 /* ---- into the data plane ---- */
 
 void tcp_claims_sort(struct routing *routing)
@@ -269,7 +278,7 @@ static size_t admit(const struct routing *routing, struct tcp_claims *claims)
 const char *routing_own_setting(const struct routing_tcp *tcp, uint32_t port_key)
 {
     for (size_t i = 0; i < tcp->own_count; i++) {
-        if (tcp->own[i].port == port_key) {
+        if (tcp->own[i].port == port_key && (!tcp->own[i].is_for_dns || tcp->dns_zone_count > 0)) {
             return tcp->own[i].setting;
         }
     }
@@ -383,6 +392,22 @@ void routing_udp_own_port(struct routing *routing, uint16_t port, const char *se
     add_own_port(&routing->tcp, (uint32_t)port + PORT_UDP, setting);
 }
 
+void routing_dns_own_port(struct routing *routing, uint16_t port)
+{
+    struct routing_tcp *tcp = &routing->tcp;
+    size_t first = tcp->own_count;
+    for (size_t i = 0; i < first; i++) {
+        if (tcp->own[i].is_for_dns && tcp->own[i].port == port) {
+            return;
+        }
+    }
+    routing_tcp_own_port(routing, port, "listen.dns");
+    routing_udp_own_port(routing, port, "listen.dns");
+    for (size_t i = first; i < tcp->own_count; i++) {
+        tcp->own[i].is_for_dns = true;
+    }
+}
+
 /* ---- looking, end ---- */
 
 void routing_range_ports(const struct routing *routing, struct port_set ports[2])
@@ -394,7 +419,9 @@ void routing_range_ports(const struct routing *routing, struct port_set ports[2]
     }
     for (size_t i = 0; i < routing->tcp.own_count; i++) {
         uint32_t key = routing->tcp.own[i].port;
-        port_set_remove(&ports[key >= PORT_UDP], (uint16_t)key);
+        if (routing_own_setting(&routing->tcp, key) != NULL) {
+            port_set_remove(&ports[key >= PORT_UDP], (uint16_t)key);
+        }
     }
 }
 

@@ -86,6 +86,7 @@ struct tcp_claims {
 struct tcp_own_port {
     uint32_t port;       /* a port key */
     const char *setting; /* static */
+    bool is_for_dns;     /* the node uses it only while a DnsZone exists */
 };
 
 struct routing_tcp {
@@ -95,6 +96,7 @@ struct routing_tcp {
     struct tcp_claims *marked;
     struct tcp_own_port own[TCP_OWN_PORTS_MAX];
     size_t own_count;
+    size_t dns_zone_count;
     unsigned ticks;
     bool has_http3;        /* Settings.tls.http3 */
     bool ports_changed;    /* since the last egress_flush */
@@ -139,6 +141,7 @@ const char *claims_own_use(const struct routing *routing, const struct tcp_claim
 
 /* Marks the UDP ports if the new Settings, which may be NULL, turn HTTP/3 on or off. */
 void udp_routes_follow_settings(struct routing *routing, const struct object *settings);
+void port_routes_follow_dns_zone(struct routing *routing, bool exists, bool existed);
 
 /* Also marks all claims that are connected to these by overlaps. */
 void tcp_claims_mark(struct routing *routing, struct tcp_claims *claims);

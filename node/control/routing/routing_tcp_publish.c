@@ -164,7 +164,10 @@ static struct port_span first_segment(const struct publication *all, struct port
         cut_segment(&ports, all->group[i]->ports);
     }
     for (size_t i = 0; i < all->routing->tcp.own_count; i++) {
-        cut_segment(&ports, port_span_of((uint16_t)all->routing->tcp.own[i].port));
+        uint32_t key = all->routing->tcp.own[i].port;
+        if (routing_own_setting(&all->routing->tcp, key) != NULL) {
+            cut_segment(&ports, port_span_of((uint16_t)key));
+        }
     }
     return ports;
 }

@@ -1053,8 +1053,8 @@ spec:
                       type: "object"
                       x-kubernetes-preserve-unknown-fields: true
                       x-kubernetes-validations:
-                      - rule: "size(dyn(self)) <= (has(dyn(self).name)?1:0)+(has(dyn(self).domains)?1:0)+(has(dyn(self).namespaces)?1:0)+(has(dyn(self).rfc2136)?1:0)+(has(dyn(self).webhook)?1:0)+(has(dyn(self).resolvers)?1:0)+(has(dyn(self).checkServers)?1:0)+(has(dyn(self).propagationTimeout)?1:0)+(has(dyn(self).propagationDelay)?1:0)+(has(dyn(self).cnameDomains)?1:0)+(has(dyn(self).command)?1:0)"
-                        message: "has an unknown field; expected only checkServers, cnameDomains, command, domains, name, namespaces, propagationDelay, propagationTimeout, resolvers, rfc2136, webhook"
+                      - rule: "size(dyn(self)) <= (has(dyn(self).name)?1:0)+(has(dyn(self).domains)?1:0)+(has(dyn(self).namespaces)?1:0)+(has(dyn(self).rfc2136)?1:0)+(has(dyn(self).webhook)?1:0)+(has(dyn(self).resolvers)?1:0)+(has(dyn(self).checkServers)?1:0)+(has(dyn(self).propagationTimeout)?1:0)+(has(dyn(self).propagationDelay)?1:0)+(has(dyn(self).cnameDomains)?1:0)+(has(dyn(self).command)?1:0)+(has(dyn(self).dnsZone)?1:0)"
+                        message: "has an unknown field; expected only checkServers, cnameDomains, command, dnsZone, domains, name, namespaces, propagationDelay, propagationTimeout, resolvers, rfc2136, webhook"
                       properties:
                         name: {"description": "A unique name, by which a write without the secret keeps the stored one. Required.", "type": "string"}
                         domains:
@@ -1161,6 +1161,7 @@ spec:
                           items: {"type": "string"}
                           maxItems: 64
                         command: {"description": "Has the program in `acme.dnsCommand` of the configuration file write the records. Use it instead of `rfc2136`. Default: false.", "type": "boolean"}
+                        dnsZone: {"description": "The domain of a DnsZone, in which the nodes serve the records themselves. Use it instead of `rfc2136`.", "type": "string"}
                     maxItems: 16
                   profile: {"description": "A certificate profile of the CA, such as `tlsserver`. IP addresses use `shortlived` if the CA has it. Default: the CA's.", "type": "string"}
                   fallback:

@@ -1,7 +1,7 @@
 /*
  * DNS over TCP with timeouts and cancellation, and the addresses of configured servers.
  */
-#include "node/control/acme/dns01.h"
+#include "node/control/dns/dns_client.h"
 
 #include "node/base/byte_order.h"
 #include "node/base/rng.h"
@@ -29,6 +29,15 @@ void dns_addresses_add(struct dns_addresses *addresses, const struct addr *addre
     if (addresses->count < DNS_ADDRESSES_MAX) {
         addresses->items[addresses->count++] = *address;
     }
+}
+
+bool dns_addresses_have(const struct dns_addresses *addresses, const struct addr *address)
+{
+    bool found = false;
+    for (size_t i = 0; i < addresses->count; i++) {
+        found |= addr_compare(&addresses->items[i], address) == 0;
+    }
+    return found;
 }
 
 int dns_addresses_resolve(struct dns_addresses *addresses, const char *server, struct err_info *err)
