@@ -201,6 +201,9 @@ static const struct option_row {
     {OPTION_MONITORING_LISTEN, 0, "--monitoring-listen", "ADDRESS", AT(monitoring_listen),
      "Serve `/healthz`, `/readyz` and `/metrics` on this IP address, without TLS or credentials. "
      "`self` stands for the advertised address. Default port: 7981."},
+    {OPTION_PROFILE, 0, "--profile", "NAME", AT(profile),
+     "The timing of failure detection: `lan`, `fast`, or `wan` for nodes in different data "
+     "centers. Use the same one on every node. Default: `lan`."},
     {OPTION_START, 0, "--start", NULL, 0,
      "Enable and start the systemd service, and wait until the node is ready."},
     {OPTION_CHECK, 0, "--check", NULL, 0,

@@ -129,6 +129,7 @@ __extension__ typedef unsigned __int128 option_set;
 
 #define OPTION_ADMIN_LISTEN      OPTION_BIT(95)
 #define OPTION_MONITORING_LISTEN OPTION_BIT(96)
+#define OPTION_PROFILE           OPTION_BIT(100)
 #define OPTION_RESPONSE_HEADER   OPTION_BIT(98)
 #define OPTION_RESPONSE_STATUS   OPTION_BIT(99)
 
@@ -215,6 +216,7 @@ struct args {
     const char *advertise;
     const char *admin_listen;
     const char *monitoring_listen;
+    const char *profile;
     const char *virtual_address;
     const char *admin_token_file;
     const char *key_file;

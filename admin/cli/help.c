@@ -92,7 +92,7 @@ static const struct option_group {
     {"Acknowledgement options", OPTION_ACK | OPTION_ACK_TIMEOUT | OPTION_WAIT},
     {"Setup options", OPTION_NAME | OPTION_ADVERTISE | OPTION_KEY_FILE | OPTION_CONFIG_DIR |
                           OPTION_DATA_DIR | OPTION_ADMIN_LISTEN | OPTION_MONITORING_LISTEN |
-                          OPTION_START | OPTION_TIMEOUT},
+                          OPTION_PROFILE | OPTION_START | OPTION_TIMEOUT},
 };
 
 /* Lists the options that are particular to the command, and returns its shared ones. */

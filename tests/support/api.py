@@ -116,7 +116,7 @@ class Api:
 
 
 _SAMPLE = re.compile(r"([a-zA-Z_:][\w:]*(?:\{.*\})?) (\S+)")
-_CLUSTER_WIDE = ("namespaces", "settings", "nodes", "shards", "listeners")
+_CLUSTER_WIDE = ("namespaces", "settings", "nodes", "shards", "listeners", "dnszones")
 _KINDS = {
     "namespaces": "Namespace",
     "routes": "Route",
@@ -129,6 +129,7 @@ _KINDS = {
     "shards": "Shard",
     "listeners": "Listener",
     "addresslists": "AddressList",
+    "dnszones": "DnsZone",
 }
 
 

@@ -108,6 +108,15 @@ static int read_name(struct node_setup *setup)
     return CLI_OK;
 }
 
+static int read_profile(struct node_setup *setup)
+{
+    const char *name = setup->cli->args.profile;
+    return name == NULL || settings_has_profile(name)
+               ? CLI_OK
+               : cli_fail(setup->cli, CLI_USAGE, "--profile: \"%.40s\" is not lan, fast or wan",
+                          name);
+}
+
 static int read_peers(struct node_setup *setup)
 {
     const struct args *args = &setup->cli->args;
@@ -267,10 +276,10 @@ static int format_settings(struct node_setup *setup, const char *key_path)
         json_pack("{s:s, s:s*}", "name", setup->name, "dataDir", setup->cli->args.data_dir);
     json_t *listen = json_pack("{s:[s], s:[s], s:s}", "http", "0.0.0.0:80", "https", "0.0.0.0:443",
                                "cluster", second);
-    json_t *cluster =
-        json_pack("{s:s, s:s, s:s*, s:O, s:s}", "bind", addr_format(&setup->bind, text), "beatBind",
-                  second, "advertise", *setup->advertise != '\0' ? setup->advertise : NULL, "join",
-                  setup->peers, "keyFile", key_path);
+    json_t *cluster = json_pack(
+        "{s:s, s:s, s:s*, s:O, s:s, s:s*}", "bind", addr_format(&setup->bind, text), "beatBind",
+        second, "advertise", *setup->advertise != '\0' ? setup->advertise : NULL, "join",
+        setup->peers, "keyFile", key_path, "profile", setup->cli->args.profile);
     json_t *settings = json_pack("{s:o, s:o, s:o, s:{s:b}}", "node", node, "listen", listen,
                                  "cluster", cluster, "confinement", "landlock", true);
     if (settings == NULL) {
@@ -456,6 +465,9 @@ static void print_join_command(const struct node_setup *setup)
     }
     print_listen_option(setup, "--admin-listen", &setup->admin);
     print_listen_option(setup, "--monitoring-listen", &setup->monitoring);
+    if (setup->cli->args.profile != NULL) {
+        fprintf(out, " --profile %s", setup->cli->args.profile);
+    }
     fputs("\nIt asks for the cluster key, which this command shows here:\n  sudo skeinctl key show",
           out);
     if (setup->cli->args.config_dir != NULL) {
@@ -505,9 +517,9 @@ static int print_next_steps(struct node_setup *setup)
 int cmd_init(struct cli *cli)
 {
     static int (*const steps[])(struct node_setup *) = {
-        read_start,    read_name,   read_peers,       read_advertise,      read_admin_ports,
-        check_service, read_key,    find_earlier_run, setup_check_machine, setup_check_peers,
-        write_files,   setup_start, print_next_steps,
+        read_start,        read_name,     read_profile, read_peers,       read_advertise,
+        read_admin_ports,  check_service, read_key,     find_earlier_run, setup_check_machine,
+        setup_check_peers, write_files,   setup_start,  print_next_steps,
     };
     struct node_setup setup = {.cli = cli,
                                .joins = cli->args.word_count > 1,

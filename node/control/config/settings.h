@@ -167,4 +167,7 @@ bool settings_has_database(const struct settings *settings);
 
 bool settings_api_only(const struct settings *settings);
 
+/* Whether cluster.profile accepts the name. */
+bool settings_has_profile(const char *name);
+
 #endif

@@ -236,6 +236,12 @@ static int resolve_log(const struct settings *settings, struct settings_resolved
     return RC_OK;
 }
 
+bool settings_has_profile(const char *name)
+{
+    struct gossip_settings unused;
+    return gossip_profile(name, &unused);
+}
+
 static int check_name(const char *name, struct err_info *err)
 {
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_");
@@ -271,7 +277,11 @@ static int resolve_dns(const struct settings *settings, struct settings_resolved
     resolved->is_dns_automatic = list->count == 1 && strcasecmp(list->items[0], "auto") == 0;
     resolved->dns_count = resolved->is_dns_automatic ? 0 : list->count;
     for (size_t i = 0; i < resolved->dns_count; i++) {
-        if (!nameserver_parse(list->items[i], &resolved->dns[i])) {
+        const char *text = list->items[i];
+        struct addr *address = &resolved->dns[i];
+        if (addr_parse_ip(text, strlen(text), address) == RC_OK) {
+            addr_set_port(address, ACME_DNS_PORT);
+        } else if (addr_parse(text, address, NULL) != RC_OK || addr_port(address) == 0) {
             return err_set(
                 err, RC_INVALID,
                 "listen.dns: \"%.80s\" is not auto, off or an address such as 192.0.2.1, "

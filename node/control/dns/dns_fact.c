@@ -10,6 +10,7 @@
 #include "node/control/cluster/condition.h"
 #include "node/control/cluster/data_probe.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/status/status.h"
 #include "node/health/fitness.h"
 #include "node/proxy/api/proxy.h"
 
@@ -107,8 +108,9 @@ static void follow_faults(struct dns_zones *zones)
 }
 
 /* The port is that of HTTPS, or else of HTTP, as clients see it. */
-static void describe_listeners(const struct control *control, Skein__Facts__DnsFact *fact)
+static void describe_listeners(const struct dns_survey *survey, Skein__Facts__DnsFact *fact)
 {
+    const struct control *control = survey->control;
     const struct settings *settings = control->settings;
     size_t plain = settings->listen_http.count, total = plain + settings->listen_https.count;
     size_t first = total > plain ? plain : 0;
@@ -116,7 +118,15 @@ static void describe_listeners(const struct control *control, Skein__Facts__DnsF
         struct addr address;
         proxy_listen_addr(control->proxy, i, &address);
         fact->port = addr_port(&address);
-        fact->families |= address.sa.sa_family == AF_INET ? DNS_FAMILY_IPV4 : DNS_FAMILY_IPV6;
+        fact->families |= dns_family_of(&address);
+    }
+    for (size_t i = 0; fact->port != 0 && i < survey->address_count; i++) {
+        struct addr address = survey->addresses[i].addr;
+        addr_set_port(&address, (uint16_t)fact->port);
+        if (survey->addresses[i].node == survey->self &&
+            listener_of_address(control->routing, &address, NULL).name != NULL) {
+            fact->families |= dns_family_of(&address);
+        }
     }
     for (size_t i = 0; i < settings->public_ports.count; i++) {
         if (control->resolved->public_ports[i][0] == fact->port) {
@@ -136,7 +146,7 @@ void dns_fact_publish(struct dns_zones *zones, const struct dns_survey *survey)
     fact.has_state = true;
     fact.state = zones->state = dns_own_state(zones);
     fact.has_is_dns_off = fact.is_dns_off = zones->control->settings->listen_dns.count == 0;
-    describe_listeners(zones->control, &fact);
+    describe_listeners(survey, &fact);
     fact.reached = reached;
     fact.lost = lost;
     fact.unreached = unreached;

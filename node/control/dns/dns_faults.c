@@ -116,12 +116,13 @@ static void check_addresses(const struct name_check *check)
         has_preferred |= dns_node_matches(node, check->name->prefer);
         has_labels &= node->owner != NULL && node->owner->has_labels;
         if (check->choices[i] == DNS_CHOSEN && node->fact != NULL && node->fact->has_families &&
-            (node->fact->families & (is_ipv4 ? DNS_FAMILY_IPV4 : DNS_FAMILY_IPV6)) == 0) {
-            report(check->listener, false,
-                   "%s has the address %s, but the node %s does not listen on IPv%d; add %s to its "
-                   "listen.http and listen.https",
+            (node->fact->families & dns_family_of(&address->addr)) == 0) {
+            report(check->listener, true,
+                   "%s has the address %s, but the node %s does not listen on port %u there; %s",
                    check->full_name, addr_format_ip(&address->addr, text), node->name,
-                   is_ipv4 ? 4 : 6, is_ipv4 ? "0.0.0.0" : "[::]");
+                   node->fact->port,
+                   is_ipv4 ? "check its listen.http and listen.https"
+                           : "create Listeners with ipv6: true");
         }
     }
     if (private_nodes.count > 0) {

@@ -22,7 +22,11 @@ enum dns_node_state {
     DNS_NODE_DOWN = 6,
 };
 
-enum { DNS_FAMILY_IPV4 = 1, DNS_FAMILY_IPV6 = 2 };
+/* The bit of DnsFact.families. */
+static inline uint32_t dns_family_of(const struct addr *address)
+{
+    return address->sa.sa_family == AF_INET ? 1 : 2;
+}
 
 struct dns_node {
     uint64_t id;
