@@ -31,6 +31,7 @@ def objects(folder: Path, address: str) -> list[Any]:
         ("Listener", "internal", {"port": 9080}),
         ("AddressList", "office", {"networks": ["198.51.100.0/24"]}),
         ("Shard", "all", {"owners": 1}),
+        ("DnsZone", "lb", {"zone": "lb.example.com"}),
         ("VirtualAddress", "front", {"address": "192.0.2.10/24", "nodeSelector": "edge"}),
         ("VirtualAddress", "routed", {"address": "203.0.113.10", "mode": "Anycast", "nodeSelector": "bgp"}),
         ("Policy", "shop", {"hosts": [HOST], "route": {"denyFrom": ["198.51.100.0/24"]}}),
@@ -55,7 +56,8 @@ def showcase(folder: Path) -> Iterator[Any]:
         cleanup.callback(cluster.stop)
         for node, label, join in zip(cluster, ("edge", "inner"), ([], [cluster[0].gossip_address])):
             node.start(join, ["--listen.https", f"127.0.0.1:{free_port()}", "--node.labels", f"{label}=yes",
-                              "--listen.cluster", f"127.0.0.1:{free_port()}"])
+                              "--listen.cluster", f"127.0.0.1:{free_port()}",
+                              "--listen.dns", f"127.0.0.1:{free_port()}"])
         api = cluster.wait_ready()[0].api
         api.apply({"items": objects(folder, f"127.0.0.1:{origin.port}")})
         until(lambda: all(node.get(HOST).status == 200 for node in cluster), "both nodes serve the route", 30)

@@ -270,6 +270,7 @@ Settings/default:
        rfc2136: {server: $CLOSED, keyName: key, secret: $HASH, algorithm: hmac-sha512, zone: a.test}}
     - {name: b, domains: [b.test], webhook: {url: $DIRECTORY, authorization: secret, ca: $CA}}
     - {name: c, domains: [c.test], command: true}
+    - {name: d, domains: [d.test], dnsZone: lb.d.test}
 - tls: {profile: Modern, defaultCertificate: default/second, strictSni: true, nonTls: {backend: spare},
         tickets: {enabled: false, rotation: 2h, life: 1h}}
 - {tls: *custom}
@@ -286,7 +287,7 @@ Shard/all:
 - {nodeSelector: null, mode: Refuse}
 
 Node/front:
-- {labels: {zone: a}}
+- {labels: {zone: a}, publicAddresses: [192.0.2.1]}
 - {drain: true}
 
 # The nodes of a test share one machine, so a single node gets the changes of addresses.
