@@ -39,7 +39,7 @@ def cut(clients, lost, survivors):
         machine.lose_power()
     await_answer(survivors, survivors, timeout=60)
     detected = time.monotonic() - began
-    clients.await_served_by(survivors, 120)
+    time.sleep(45)  # the resolvers refresh the name several times, also from a dead name server
     visits = [visit for visit in clients.visits if visit.began > began]
     dead = {machine.address for machine in lost}
     return {"detection, s": detected,

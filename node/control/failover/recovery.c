@@ -21,6 +21,7 @@ enum {
     SILENCE_MIN_MS = 8000, /* lets the other side of a partition send beacons or release */
     RECENT_MS = 3000,
     ROUND_MS = 500,
+    SPREAD_MS = 3000, /* for a fact to reach every member */
     DOUBTS_MAX = 8,
     ID_DIGITS = 16,
     MARGIN_MS = 60000, /* for the sides of a partition to notice it */
@@ -32,6 +33,7 @@ struct recovery {
     size_t link_count;
     uint64_t connected_ms;  /* when this node was last known not to be on a side that must yield */
     uint64_t pair_until_ms; /* the end of the last round with two members */
+    uint64_t published_ms;  /* when this node first published an address on a link; 0: never */
     bool withholds;
     char obstacle[VIPS_PROBLEM_MAX];
 };
@@ -145,6 +147,9 @@ static void publish_addresses(const struct recovery_round *round, struct gossip_
         if (gossip_fact_set(round->core, FACT_VIP, &key, 1, text, strlen(text), now) != RC_OK) {
             return; /* the next round retries */
         }
+        if (text[0] != '\0' && round->recovery->published_ms == 0) {
+            round->recovery->published_ms = round->now_ms;
+        }
     }
 }
 
@@ -229,6 +234,18 @@ static bool has_successor(const struct gossip *core, const struct gossip_member 
     return false;
 }
 
+/* A member that has not learned this node's address on the link sends it no beacons. */
+static bool may_lack_own_address(const struct recovery_round *round, const struct link_survey *link,
+                                 const struct gossip_member *member)
+{
+    const struct recovery *recovery = round->recovery;
+    struct addr own = gossip_member_at(round->core, 0)->addr;
+    /* One that was down before this process began knew the previous one, or the other nodes. */
+    bool was_down = member->heard_ms == 0 && member->state_since_ms < recovery->published_ms;
+    return !link_survey_covers(link, &recovery->machine, &own) && !was_down &&
+           member->heard_ms < recovery->published_ms + SPREAD_MS;
+}
+
 static bool is_gone(struct recovery_round *round, const struct gossip_member *member)
 {
     struct recovery *recovery = round->recovery;
@@ -245,6 +262,11 @@ static bool is_gone(struct recovery_round *round, const struct gossip_member *me
         }
         has_address = true;
         is_absent &= is_silent(round, link, &address, member->id, member->name);
+        if (may_lack_own_address(round, link, member)) {
+            is_absent =
+                obstruct(recovery, member->name,
+                         "vanished just after this node began, and may not know its address");
+        }
         if (link->gateway_changed_ms > member->heard_ms &&
             link->gateway_changed_ms < member->state_since_ms + MARGIN_MS) {
             round->has_lost_gateway = true;

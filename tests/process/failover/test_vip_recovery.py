@@ -59,6 +59,8 @@ def test_all_machines_are_replaced(fleet, size, ipv6):
     fleet.begin(size)
     fleet.grow(size)
     fleet.settle()
+    if ipv6:  # gossip uses IPv4, so the old nodes must have had time to learn where to send beacons
+        time.sleep(6)
     start = time.monotonic()
     fleet.destroy(fleet.nodes[:size])
     until(lambda: len(fleet.nodes[0].members()) < 2 * size, "a member is forgotten", 40, pause=0.2)
@@ -201,7 +203,8 @@ def test_a_partition_gives_no_evidence(fleet, split, reason, ipv6):
     fleet.settle()
     first, second = halves(fleet)
     split(fleet, first, second)
-    until(lambda: all(re.search(f"2 of 4.*({reason}|according to another node)", node.warnings()) for node in second),
+    reason += "|according to another node" + "|may not know its address" * ipv6
+    until(lambda: all(re.search(f"2 of 4.*({reason})", node.warnings()) for node in second),
           "the status says what is missing", 30, pause=0.2)
     end = time.monotonic() + SILENCE_S + 2
     while time.monotonic() < end:
