@@ -151,6 +151,10 @@ struct gossip_ops {
     /* Runs between the rows of a large change, with the time at which the event began. True: the
      * core applies the rest in later ticks (gossip_is_paused). NULL: it never pauses. */
     bool (*must_pause)(void *ctx, uint64_t began_ms);
+
+    /* Runs while the core defers, with the rows of a rumor or a small sync that are next in order.
+     * True: the core applies them now. NULL: they always wait. */
+    bool (*admits)(void *ctx, const struct row *const *rows, size_t count);
 };
 
 struct gossip_self {
@@ -282,8 +286,8 @@ bool gossip_is_applying(const struct gossip *core);
 bool gossip_is_paused(const struct gossip *core);
 void gossip_complete(struct gossip *core, struct gossip_now now);
 
-/* While the core defers, it holds rumors back and begins no session, so that the table rarely
- * changes. The writes of other nodes arrive afterwards. */
+/* While the core defers, it applies only what ops.admits accepts, and begins no audit and no large
+ * transfer. The other writes, and all that follow them, arrive afterwards. */
 void gossip_defer(struct gossip *core, bool defers, struct gossip_now now);
 
 /* Call about once a second. Returns true if it wrote the marker of collect.h, as gossip_write. */

@@ -55,8 +55,15 @@ static bool is_due(const struct gossip *core, const struct gossip_part *part)
             return false;
         }
     }
-    return !gossip_is_applying(core) && !core->defers && !is_forked(core, part) &&
-           (follows_on(core, part) || MUTANT(MUTANT_RUMOUR_SKIPS));
+    return !gossip_is_applying(core) && !is_forked(core, part) &&
+           (follows_on(core, part) || MUTANT(MUTANT_RUMOUR_SKIPS)) &&
+           order_admits(core, part->rows, part->row_count);
+}
+
+bool order_admits(const struct gossip *core, const struct row *const *rows, size_t count)
+{
+    return !core->defers || count == 0 ||
+           (core->ops->admits != NULL && core->ops->admits(core->ctx, rows, count));
 }
 
 void order_note_implied(struct gossip *core, const struct gossip_part *part)

@@ -35,6 +35,9 @@ struct order {
 /* A change-set arrived in a datagram. */
 void order_receive(struct gossip *core, const struct gossip_part *part, struct member *from);
 
+/* Whether gossip_defer lets these rows in. After true, the caller must apply them. */
+bool order_admits(const struct gossip *core, const struct row *const *rows, size_t count);
+
 /* The frontier moved: applies the change-sets that no longer have to wait. */
 void order_release(struct gossip *core);
 

@@ -59,6 +59,10 @@ bool stage_mark(struct member *member, struct dot mark);
 /* The END arrived. False: nothing may be applied, and the session must end as incomplete. */
 bool stage_close(struct gossip *core, struct stream *stream);
 
+/* After stage_close. True: the rows have to wait for the end of gossip_defer, and so does the next
+ * session with the member. */
+bool stage_is_deferred(struct gossip *core, const struct stream *stream);
+
 /* The session with the member ended, or the member is removed. */
 void stage_suspend(struct gossip *core, struct member *member);
 void stage_clear(struct gossip *core, struct stage *stage);

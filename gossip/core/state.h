@@ -101,6 +101,7 @@ struct member {
     uint64_t audit_since_ms;          /* different rows, and no session helps; 0: no */
     uint64_t sync_after_ms;           /* no new session before */
     bool pull;                        /* it asked to be fetched from */
+    bool is_deferred;                 /* it has writes that wait for the end of gossip_defer */
     uint64_t sync_stream;             /* session with it; 0: none */
     uint64_t epoch; /* in its last summary; every start of a process has another */
     struct stage stage;

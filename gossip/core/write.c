@@ -345,11 +345,26 @@ int gossip_write(struct gossip *core, const struct gossip_change *changes, size_
     return rc;
 }
 
+/* Moves the staged rows behind the local writes that were accepted since. Those had other keys. */
+static void renumber(struct gossip_draft *draft)
+{
+    struct write *write = draft->write;
+    write->last_seq = draft->core->last_seq;
+    for (size_t i = 0; i < draft->staged; i++) {
+        struct row *row = write->rows[i];
+        struct dot *own = unconst(&row->vector[row->vector_len - 1]); /* see kv_vector */
+        own->seq = row->dot.seq = ++write->last_seq;
+    }
+}
+
 /* Rows that were staged earlier are as good as those of a write that waits for a slow disk, unless
- * another write has taken their numbers. */
+ * a peer has brought back writes of this node that have their numbers. */
 static int stage_rest(struct gossip_draft *draft, struct err_info *err)
 {
     const struct write *write = draft->write;
+    if (write != NULL && write->last_seq - draft->staged < draft->core->last_seq) {
+        renumber(draft);
+    }
     if (write != NULL && (origin_compare(write->origin, core_origin(draft->core)) != 0 ||
                           write->last_seq - draft->staged != last_own_seq(draft->core))) {
         draft_clear(draft);

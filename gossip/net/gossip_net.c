@@ -229,8 +229,15 @@ static bool on_must_pause(void *ctx, uint64_t began_ms)
     return net->app_ops->must_pause != NULL && net->app_ops->must_pause(net->app_ctx, began_ms);
 }
 
+static bool on_admits(void *ctx, const struct row *const *rows, size_t count)
+{
+    const struct gossip_net *net = ctx;
+    return net->app_ops->admits != NULL && net->app_ops->admits(net->app_ctx, rows, count);
+}
+
 static const struct gossip_ops driver_ops = {
     .must_pause = on_must_pause,
+    .admits = on_admits,
     .send = op_send,
     .stream_open = link_op_open,
     .stream_send = link_op_send,

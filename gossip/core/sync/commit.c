@@ -271,6 +271,9 @@ void gossip_defer(struct gossip *core, bool defers, struct gossip_now now)
         core->now = now;
         clock_event(core);
         core->defers = defers;
+        for (size_t i = 1; i < core->member_count; i++) {
+            core->members[i]->is_deferred = false;
+        }
         order_release(core);
         core_finish(core);
     }

@@ -47,6 +47,10 @@ bool stage_admit(struct gossip *core, struct stream *stream, const struct gossip
         missing += MIN(dot->seq - MIN(dot->seq, kv_frontier(&core->kv, dot->origin)), large + 1);
     }
     stream->is_large = missing > large;
+    if (stream->is_large && core->defers) {
+        member_find(core, stream->peer)->is_deferred = true;
+        return false;
+    }
     if (stream->is_large && !has_source(core)) {
         stage_note_progress(core, stream);
     }
@@ -177,6 +181,24 @@ bool stage_mark(struct member *member, struct dot mark)
     stage->marks = mem_grow(stage->marks, stage->mark_count + 1, sizeof(*stage->marks));
     stage->marks[stage->mark_count++] = mark;
     return true;
+}
+
+bool stage_is_deferred(struct gossip *core, const struct stream *stream)
+{
+    struct member *member = member_find(core, stream->peer);
+    struct stage *stage = &member->stage;
+    if (!core->defers || stream->is_large || stage->row_count == 0) {
+        return false; /* a large transfer began earlier, and could otherwise be refused forever */
+    }
+    const struct row **rows = mem_array(stage->row_count, sizeof(const struct row *));
+    for (uint32_t no = 1; no <= stage->row_count; no++) {
+        rows[no - 1] = row_table_at(stage->rows, no)->row;
+    }
+    member->is_deferred = !order_admits(core, rows, stage->row_count);
+    member->pull |= member->is_deferred;
+    mem_free(rows);
+    row_table_unload(stage->rows);
+    return member->is_deferred;
 }
 
 void stage_suspend(struct gossip *core, struct member *member)

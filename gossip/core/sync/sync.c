@@ -63,11 +63,17 @@ static void send_open(struct gossip *core, struct stream *stream)
     send_beliefs(core, stream);
 }
 
+static bool is_deferred(const struct gossip *core, const struct member *member, bool is_audit)
+{
+    return core->defers && (is_audit || member->is_deferred);
+}
+
 bool sync_start(struct gossip *core, struct member *member, enum stream_use use)
 {
     if (core->syncs_out >= SYNCS_OUT_MAX || member->sync_stream != 0 || !member_is_up(member) ||
         core->now.mono_ms < member->sync_after_ms || core->leaving ||
-        stage_is_taken(core, member) || gossip_is_applying(core) || core->defers ||
+        stage_is_taken(core, member) || gossip_is_applying(core) ||
+        is_deferred(core, member, use == STREAM_AUDIT) ||
         (use == STREAM_AUDIT && absence_is_guarded(core))) {
         return false;
     }
@@ -134,7 +140,8 @@ static void on_open(struct gossip *core, struct stream *stream, const struct gos
         return;
     }
     struct member *from = member_find(core, stream->peer);
-    if (gossip_is_applying(core) || core->defers || !stage_admit(core, stream, open)) {
+    if (gossip_is_applying(core) || is_deferred(core, from, open->audit) ||
+        !stage_admit(core, stream, open)) {
         bool pulled = stream->pulled;
         core_count(core, COUNT_syncs_refused);
         stream_end(core, stream, true);
@@ -217,7 +224,8 @@ void sync_commit(struct gossip *core, struct stream *stream, uint64_t floor)
     }
     stream->committed = true;
     if (!is_current(core, stream) || !stage_close(core, stream) ||
-        would_cut_a_sender(core, stream) || !commit_begin(core, stream, floor)) {
+        would_cut_a_sender(core, stream) || stage_is_deferred(core, stream) ||
+        !commit_begin(core, stream, floor)) {
         stream_end(core, stream, true);
     }
 }

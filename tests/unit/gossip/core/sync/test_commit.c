@@ -270,7 +270,11 @@ static void a_draft_takes_new_numbers_after_another_write(void **state)
     assert_int_equal(gossip_draft_write(draft, rig->now, &token, NULL), RC_OK);
     gossip_draft_free(draft);
     rig_disk(rig, RC_OK);
-    assert_int_equal(rig_find(rig, "a")->dot.seq, rig_find(rig, "other")->dot.seq + 1);
+    const struct row *row = rig_find(rig, "a");
+    assert_int_equal(row->dot.seq, rig_find(rig, "other")->dot.seq + 1);
+    assert_int_equal(row->vector[0].seq, row->dot.seq);
+    assert_int_equal(rig_find(rig, "c")->dot.seq, row->dot.seq + 2);
+    assert_true(row->hlc < rig_find(rig, "other")->hlc); /* it was not staged again */
 
     draft = gossip_draft_new(rig->core, three, 3);
     assert_true(gossip_draft_stage(draft, rig->now));
@@ -286,9 +290,79 @@ static void a_deferred_rumor_is_applied_afterwards(void **state)
     gossip_defer(rig->core, true, rig->now);
     rig_rumor(rig, 1, 1, "rumor", NULL);
     assert_null(rig_find(rig, "rumor"));
-    assert_false(sync_start(rig->core, member_find(rig->core, 1), STREAM_SYNC));
+    assert_false(sync_start(rig->core, member_find(rig->core, 1), STREAM_AUDIT));
     gossip_defer(rig->core, false, rig->now);
     assert_non_null(rig_find(rig, "rumor"));
+    rig_free(rig);
+}
+
+static bool admits_urgent_rows(void *ctx UNUSED, const struct row *const *rows, size_t count)
+{
+    while (count > 0 && rows[count - 1]->id[0] == '!') {
+        count--;
+    }
+    return count == 0;
+}
+
+static struct rig *rig_that_defers(struct gossip_ops *ops)
+{
+    struct rig *rig = rig_with_peers(2);
+    *ops = *rig->core->ops;
+    ops->admits = admits_urgent_rows;
+    rig->core->ops = ops;
+    gossip_defer(rig->core, true, rig->now);
+    return rig;
+}
+
+static void an_admitted_rumor_never_passes_a_deferred_one(void **state)
+{
+    (void)state;
+    struct gossip_ops ops;
+    struct rig *rig = rig_that_defers(&ops);
+    rig_rumor(rig, 1, 1, "!first", NULL);
+    rig_rumor(rig, 1, 2, "second", NULL);
+    rig_rumor(rig, 1, 3, "!third", NULL);
+    assert_non_null(rig_find(rig, "!first"));
+    assert_null(rig_find(rig, "second"));
+    assert_null(rig_find(rig, "!third"));
+    gossip_defer(rig->core, false, rig->now);
+    assert_non_null(rig_find(rig, "!third"));
+    rig_free(rig);
+}
+
+static void a_small_sync_is_admitted_whole_or_waits(void **state)
+{
+    (void)state;
+    struct gossip_ops ops;
+    struct rig *rig = rig_that_defers(&ops);
+    rig_peer_opens(rig, 2, 1, 7);
+    rig_peer_sends_row(rig, 2, "!first", WRITER, 1);
+    rig_peer_ends(rig, 2, WRITER, 1);
+    assert_non_null(rig_find(rig, "!first"));
+
+    rig_peer_opens(rig, 4, 2, 7);
+    rig_peer_sends_row(rig, 4, "second", WRITER, 2);
+    rig_peer_sends_row(rig, 4, "!third", WRITER, 3);
+    rig_peer_ends(rig, 4, WRITER, 3);
+    assert_null(rig_find(rig, "second"));
+    assert_null(rig_find(rig, "!third"));
+    assert_int_equal(kv_frontier(&rig->core->kv, (struct origin){WRITER, 1}), 1);
+    struct member *member = member_find(rig->core, 2);
+    member->sync_after_ms = 0;
+    assert_false(sync_start(rig->core, member, STREAM_SYNC));
+    gossip_defer(rig->core, false, rig->now);
+    assert_true(member->sync_stream != 0 || sync_start(rig->core, member, STREAM_SYNC));
+    rig_free(rig);
+}
+
+static void a_large_transfer_does_not_begin_while_the_core_defers(void **state)
+{
+    (void)state;
+    struct gossip_ops ops;
+    struct rig *rig = rig_that_defers(&ops);
+    peer_opens_with(rig, 2, 1, 100000);
+    assert_int_equal(rig->closed_last, 2);
+    assert_int_equal(rig_count(rig, PART_SYNC_OPEN), 0);
     rig_free(rig);
 }
 
@@ -306,6 +380,9 @@ int main(void)
         cmocka_unit_test(another_session_completes_a_paused_write_first),
         cmocka_unit_test(a_draft_takes_new_numbers_after_another_write),
         cmocka_unit_test(a_deferred_rumor_is_applied_afterwards),
+        cmocka_unit_test(an_admitted_rumor_never_passes_a_deferred_one),
+        cmocka_unit_test(a_small_sync_is_admitted_whole_or_waits),
+        cmocka_unit_test(a_large_transfer_does_not_begin_while_the_core_defers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
