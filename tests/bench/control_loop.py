@@ -5,6 +5,7 @@
     tests/bench/control_loop.py --routes 500000 --bare --only start
     tests/bench/control_loop.py --routes 0 --bulk 5000 --only inherited --cases passwords
     tests/bench/control_loop.py --routes 0 --bulk 2000 4000 8000 --only one_host
+    tests/bench/control_loop.py --routes 0 --bulk 8000 --only removals         # see endpoint_removals.py
     tests/bench/control_loop.py --routes 0 --bulk 10000 --only site_hosts      # compare with own_hosts
 
 Each row has the client's latency with ack=all, and the longest turn on the node that got the write and on its peer,
@@ -13,6 +14,8 @@ have the CPU time and the resident memory of both nodes.
 """
 
 import argparse
+import contextlib
+import functools
 import itertools
 import os
 import re
@@ -28,6 +31,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 import machine  # noqa: E402
+from endpoint_removals import Removals  # noqa: E402
 from many_certs import Authority  # noqa: E402
 from support.api import backend, documents, policy, route  # noqa: E402
 from support.cluster import BIN, Cluster, Node  # noqa: E402
@@ -174,6 +178,22 @@ class Bench:
                 "POST", "/v1/apply?ack=all", body, headers=headers, timeout=600, expect=(200, 202)))
         self.write("Settings: TLS, with that host", named("Settings", "default", tls={"profile": "Modern"}))
 
+    def removals(self) -> None:
+        for count in self.bulk_sizes:
+            paths = routes_of_one_host("prefix", range(count))
+            moved = [{**one, "spec": {**one["spec"], "path": f"/q{i}"}} for i, one in enumerate(paths)]
+            for name, objects in ((f"create {count} paths of one host", paths), ("change all paths", moved),
+                                  (f"create {count} hosts with Backends", sites(range(count), "bulk")),
+                                  ("edit all hosts", sites(range(count), "bulk", path="/new"))):
+                with contextlib.closing(Removals(self.cluster)) as removals:
+                    self.settle()
+                    self.measure(f"Remove endpoints, and {name}",
+                                 functools.partial(removals.run_beside, self.send, documents(*objects)))
+                    for label, figures in removals.summary():
+                        print(f"| {label} | {figures} | | | | |")
+            for objects in (paths, sites(range(count), "bulk")):
+                self.send(documents(*objects), "&delete=true")
+
     def list_routes(self) -> None:
         self.measure("List them", lambda: self.cluster[0].api.call("GET", "/v1/routes", timeout=600))
 
@@ -262,8 +282,8 @@ def main() -> None:
     parser.add_argument("--bare", action="store_true", help="all routes share one Backend, and load sooner")
     parser.add_argument("--bulk", type=int, nargs="+", default=[500, 5000], help="routes in one apply; at most 25,000")
     parts = ["shared", "grants", "shards", "bulk", "certificates", "endpoints", "start", "patterns"]
-    parser.add_argument("--only", nargs="+", choices=[*parts, "inherited", "one_host", "own_hosts", "site_hosts"],
-                        default=parts)
+    parser.add_argument("--only", nargs="+", default=parts,
+                        choices=[*parts, "inherited", "one_host", "removals", "own_hosts", "site_hosts"])
     parser.add_argument("--cases", nargs="+", choices=[*large_fields(""), *matches(0)], default=[],
                         help="for inherited and one_host; default: all")
     options = parser.parse_args()
