@@ -141,13 +141,13 @@ struct admin_ops {
                         struct err_info *err);
 
     /*
-     * Lets a write keep `paused`, its work for predict or stage, until a later turn; call it before
-     * each pause. False: other writes come first; call it again in a later turn. Until
-     * unreserve, other writes wait, and the node resets `paused` before anything outdates it.
+     * Lets a write keep its paused work until a later turn; call it before each pause. False: other
+     * writes come first; call it again in a later turn. Until unreserve, other writes wait unless
+     * they only change endpoints, and the node resets `paused` before anything outdates it.
      * These three may be NULL together.
      */
-    bool (*reserve)(void *ctx, struct admin_slices *paused);
-    void (*unreserve)(void *ctx, struct admin_slices *paused);
+    bool (*reserve)(void *ctx, struct admin_reservation *reservation);
+    void (*unreserve)(void *ctx, struct admin_reservation *reservation);
     /* Does a slice of the work of commit or check_changes in advance. Returns true after the last.
      * These two use the result if it is reserved, and report its errors. */
     bool (*stage)(void *ctx, const struct admin_staging *request);

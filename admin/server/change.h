@@ -139,6 +139,23 @@ static inline void admin_slices_reset(struct admin_slices *slices)
     }
 }
 
+/* What a write that takes several turns shares with the node; see admin_ops.reserve. */
+struct admin_reservation {
+    /* Set by the write: */
+    struct admin_slices paused; /* its work for predict or stage */
+    /* Whether the write names or prunes the object. A Backend, its Endpoints and their drains count
+     * as one. `metadata` is that of the object's next version, or NULL. */
+    bool (*concerns)(struct admin_reservation *self, const struct kind *kind, const char *id,
+                     const Skein__Metadata *metadata);
+    bool awaits_disk; /* no local write may overtake it now */
+
+    /* Set by the node: */
+    json_t *read_backends; /* see admin_prediction; the write owns it */
+    uint64_t overtaken;    /* increments of the revision that have left the write's work valid */
+    unsigned yields;       /* how often it had to begin again for a change of endpoints */
+    bool must_yield;       /* it has to now, once the accepted writes are visible */
+};
+
 /* One page of hosts: at most `limit` behind `after` (NULL: from the first on). */
 struct admin_host_page {
     const char *after;
@@ -165,6 +182,9 @@ struct admin_prediction {
     const json_t *changed_routes; /* ids of Routes that changed since the last slice, or NULL */
     struct admin_slices *paused;  /* see admin_ops.reserve; NULL: a slice never pauses */
     uint64_t end_ns;              /* of time_mono_ns: when the slice pauses */
+    /* Gets the id of each Backend whose endpoints the prediction reads. The value is true if the
+     * write cannot change which of their addresses are allowed. May be NULL. */
+    json_t *read_backends;
     bool is_undo; /* of a guard: report only lost protection, including earlier credentials */
     bool ignores_addresses; /* a port may open on further addresses */
 };

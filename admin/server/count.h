@@ -25,6 +25,8 @@ struct count {
     uint64_t auth_throttled;
     uint64_t forbidden;
     uint64_t slices;
+    uint64_t overtaken; /* the sum of admin_reservation.overtaken */
+    uint64_t restarts;  /* of writes that had the reservation */
 };
 
 /* One answer. method may be any text: unknown ones are counted together. */

@@ -97,6 +97,13 @@ static bool is_selected(const struct pruning *pruning, const struct kind *kind,
            is_in_scope(pruning, kind, metadata);
 }
 
+bool prune_selects(const struct write *write, const struct kind *kind,
+                   const Skein__Metadata *metadata)
+{
+    return write->prune_slices.state != NULL &&
+           is_selected(write->prune_slices.state, kind, metadata);
+}
+
 static bool is_in_manifest(const struct plan_requests *requests, const struct object *object)
 {
     char id[OBJECT_ID_MAX + 1];

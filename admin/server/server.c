@@ -327,6 +327,13 @@ void admin_metrics(const struct admin *admin, struct buf *out)
     text_counter(out, "skein_admin_slices_total",
                  "Slices of long API calls that ran in a later turn of the control loop.",
                  admin->count.slices);
+    text_counter(
+        out, "skein_admin_overtaking_changes_total",
+        "Changes of endpoints that preceded a large write in progress, which kept its work.",
+        admin->count.overtaken);
+    text_counter(out, "skein_admin_write_restarts_total",
+                 "Times that a write which had reserved the node began again after a change.",
+                 admin->count.restarts);
     text_counter(out, "skein_admin_list_summaries_total",
                  "Objects whose status was computed for the cache of sorted lists.",
                  summary_cache_computed(admin->summaries));

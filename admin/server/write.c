@@ -36,6 +36,7 @@ static void write_try(struct write *write);
 static void begin_plan(struct write *write);
 static bool try_again(struct write *write);
 static void run_reserved(struct write *write, void (*done)(void *arg));
+static void on_commit_turn(void *arg);
 
 struct write *write_new(struct call *call,
                         int (*prepare)(struct write *write, struct problem *problem,
@@ -44,6 +45,8 @@ struct write *write_new(struct call *call,
     struct write *write = mem_new(sizeof(*write));
     write->call = call;
     write->prepare = prepare;
+    write->reservation.concerns = write_concerns;
+    write->reservation.read_backends = json_object();
     write->requests.limits_patterns =
         call->who.namespace_[0] != '\0' || call->who.role == ACCESS_VIEWER;
     write->requests.tenant = crash_tenant(call->who.namespace_, strlen(call->who.namespace_));
@@ -81,14 +84,22 @@ static void run_later(struct write *write, void (*done)(void *arg))
     admin_kick(write->call->admin);
 }
 
+static void count_overtaken(struct write *write)
+{
+    write->call->admin->count.overtaken += write->reservation.overtaken;
+    write->revision += write->reservation.overtaken;
+    write->reservation.overtaken = 0;
+}
+
 static void unreserve(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
-    admin_slices_reset(&write->paused);
+    admin_slices_reset(&write->reservation.paused);
     if (write->is_reserved) {
-        view->ops->unreserve(view->ctx, &write->paused);
+        view->ops->unreserve(view->ctx, &write->reservation);
     }
     write->is_reserved = write->has_paused = false;
+    count_overtaken(write);
 }
 
 uint64_t write_pause_ns(const struct write *write)
@@ -115,6 +126,8 @@ static void on_freed(void *arg)
     json_decref(write->impact);
     json_decref(write->moves);
     json_decref(write->changed_routes);
+    json_decref(write->reservation.read_backends);
+    json_decref(write->named);
     admin_slices_reset(&write->prune_slices);
     import_check_free(write->imports);
     write_impact_reset(write);
@@ -625,10 +638,17 @@ static void mark_for_history(struct write *write)
 static bool must_await_others(const struct write *write)
 {
     const struct view *view = &write->call->admin->view;
-    return write->strict && view->ops->is_writing != NULL && view->ops->is_writing(view->ctx);
+    return (write->strict || write->reservation.must_yield) && view->ops->is_writing != NULL &&
+           view->ops->is_writing(view->ctx);
 }
 
 /* The reservation keeps further writes back, so the wait also ends under a stream of them. */
+static void await_disk(struct write *write, void (*done)(void *arg))
+{
+    write->reservation.awaits_disk = true;
+    run_reserved(write, done);
+}
+
 static void await_others(void *arg)
 {
     struct write *write = arg;
@@ -636,7 +656,7 @@ static void await_others(void *arg)
         return;
     }
     if (must_await_others(write)) {
-        run_reserved(write, await_others);
+        await_disk(write, await_others);
     } else {
         begin_plan(write);
     }
@@ -646,11 +666,10 @@ static void commit(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
     if (must_await_others(write)) {
-        admin_slices_reset(&write->paused);
-        run_reserved(write, await_others);
+        await_disk(write, on_commit_turn);
         return;
     }
-    if (write->paused.state == NULL) {
+    if (write->reservation.paused.state == NULL) {
         mark_for_history(write);
         unreserve(write);
     }
@@ -701,12 +720,12 @@ static void run_reserved(struct write *write, void (*done)(void *arg))
 {
     const struct view *view = &write->call->admin->view;
     write->is_reserved =
-        view->ops->reserve != NULL && view->ops->reserve(view->ctx, &write->paused);
+        view->ops->reserve != NULL && view->ops->reserve(view->ctx, &write->reservation);
     if (!write->is_reserved && view->ops->reserve != NULL) {
-        admin_slices_reset(&write->paused);
+        admin_slices_reset(&write->reservation.paused);
         done = on_waiting_turn;
     }
-    write->has_paused = write->paused.state != NULL;
+    write->has_paused = write->reservation.paused.state != NULL;
     run_later(write, done);
 }
 
@@ -719,15 +738,21 @@ static void on_waiting_turn(void *arg)
 
 static void plan_again(struct write *write)
 {
-    admin_slices_reset(&write->paused);
-    write->turn_ns *= 2; /* so that it ends, however often objects change */
-    run_reserved(write, on_begin_turn);
+    admin_slices_reset(&write->reservation.paused);
+    write->checked[0] = write->checked[1] = 0;
+    write->call->admin->count.restarts += write->is_reserved;
+    if (write->reservation.must_yield) { /* the node limits how often */
+        write_impact_reset(write);
+    } else {
+        write->turn_ns *= 2; /* so that it ends, however often objects change */
+    }
+    run_reserved(write, await_others);
 }
 
 /* Returns true if the node has dropped the paused work, and the write has begun again. */
 static bool was_outdated(struct write *write)
 {
-    bool is_outdated = write->has_paused && write->paused.state == NULL;
+    bool is_outdated = write->has_paused && write->reservation.paused.state == NULL;
     write->has_paused = false;
     if (is_outdated) {
         plan_again(write);
@@ -740,7 +765,7 @@ static void check_dry_run(struct write *write)
     const struct view *view = &write->call->admin->view;
     int rc = view->ops->check_changes(view->ctx, write->plan.changes, write->plan.change_count,
                                       &write->err);
-    admin_slices_reset(&write->paused);
+    admin_slices_reset(&write->reservation.paused);
     rc = rc == RC_OK && write->guard.duration_ms != 0 ? write_commit_guarded(write, NULL) : rc;
     if (rc == RC_OK) {
         begin_impact(write);
@@ -749,10 +774,15 @@ static void check_dry_run(struct write *write)
     }
 }
 
-static bool is_current(const struct write *write)
+static bool has_missed_changes(const struct write *write)
 {
     const struct view *view = &write->call->admin->view;
-    return write->dry_run || view->ops->revision(view->ctx) == write->revision;
+    return view->ops->revision(view->ctx) != write->revision + write->reservation.overtaken;
+}
+
+static bool is_current(const struct write *write)
+{
+    return !write->reservation.must_yield && (write->dry_run || !has_missed_changes(write));
 }
 
 static void on_commit_turn(void *arg)
@@ -784,14 +814,14 @@ static void on_stage_turn(void *arg)
     if (is_over(write) || was_outdated(write)) {
         return;
     }
-    if (write->paused.state == NULL) {
+    if (write->reservation.paused.state == NULL) {
         mark_for_history(write);
     }
     const struct admin_staging request = {
         .changes = write->plan.changes,
         .count = write->dry_run ? write->plan.change_count : write->plan.commit_count,
         .is_dry_run = write->dry_run,
-        .paused = &write->paused,
+        .paused = &write->reservation.paused,
         .end_ns = write_pause_ns(write),
     };
     run_reserved(write, view->ops->stage(view->ctx, &request) ? on_commit_turn : on_stage_turn);
@@ -802,7 +832,7 @@ static void assess(struct write *write)
     CRASH_SCOPE(plan_write_subject(&write->requests));
     const struct view *view = &write->call->admin->view;
     int rc = write_impact_slice(write);
-    if (rc == RC_AGAIN && write->paused.state != NULL) {
+    if (rc == RC_AGAIN && write->reservation.paused.state != NULL) {
         run_reserved(write, on_impact_turn);
         return;
     }
@@ -856,10 +886,9 @@ static void on_compared(void *arg, struct admin_comparison result)
     if (is_over(write)) {
         return;
     }
-    const struct view *view = &write->call->admin->view;
     write->comparison = result;
     write->repeats = !result.is_equal;
-    if (write->repeats || view->ops->revision(view->ctx) != write->revision) {
+    if (write->repeats || has_missed_changes(write)) {
         write_try(write);
     } else {
         on_planned(write, RC_OK);
@@ -910,7 +939,7 @@ static void plan_part(struct write *write)
     const struct view *view = &write->call->admin->view;
     write->plan.end_ns = time_mono_ns() + write->turn_ns;
     int rc = plan_make(view, &write->requests, &write->plan, &write->problem, &write->err);
-    if (!write->dry_run && view->ops->revision(view->ctx) != write->revision) {
+    if (!is_current(write)) {
         plan_again(write);
     } else if (rc == RC_AGAIN) {
         run_later(write, on_plan_turn);
@@ -929,24 +958,28 @@ static void on_plan_turn(void *arg)
 
 static void on_begin_turn(void *arg)
 {
-    if (!is_over(arg)) {
-        begin_plan(arg);
+    struct write *write = arg;
+    if (!is_over(write)) {
+        (write->reservation.must_yield ? plan_again : begin_plan)(write);
     }
 }
 
 static void begin_plan(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
-    admin_slices_reset(&write->paused); /* it borrows from the plan */
+    admin_slices_reset(&write->reservation.paused); /* it borrows from the plan */
     write->has_paused = false;
     plan_deinit(&write->plan);
     problem_deinit(&write->problem);
-    if (write->checked[0] + write->checked[1] > 0 &&
-        view->ops->revision(view->ctx) != write->revision) {
+    if (write->checked[0] + write->checked[1] > 0 && has_missed_changes(write)) {
         write->checked[0] = write->checked[1] = 0;
         write->turn_ns *= 2;
     }
+    count_overtaken(write);
     write->revision = view->ops->revision(view->ctx);
+    write->reservation.must_yield = write->reservation.awaits_disk = false;
+    json_decref(write->named); /* before_plan may change the requests */
+    write->named = NULL;
     int rc = write->before_plan != NULL ? write->before_plan(write, &write->problem, &write->err)
                                         : RC_OK;
     if (rc == RC_AGAIN && write->checked[0] + write->checked[1] > 0) {

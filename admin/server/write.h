@@ -14,10 +14,10 @@
  *   done --> 200, 201; with ?ack= and fewer nodes that confirmed in time: 202
  *
  * What was checked and planned still holds at the commit: either control has not returned to the
- * loop, or no object has changed. A write whose preview or rows take several turns reserves the
- * node (admin_ops.reserve), so that other writes do not make it begin again. Large bodies are read,
- * and their answers written, in the thread pool (job.h). A write holds its call: what it is about
- * outlives its client. Thread: the control thread, but for read.
+ * loop, or no object that it depends on has changed. A write whose preview or rows take several
+ * turns reserves the node (admin_ops.reserve), so that other writes do not make it begin again.
+ * Large bodies are read, and their answers written, in the thread pool (job.h). A write holds its
+ * call: what it is about outlives its client. Thread: the control thread, but for read.
  */
 #ifndef SKEIN_ADMIN_SERVER_WRITE_H
 #define SKEIN_ADMIN_SERVER_WRITE_H
@@ -77,10 +77,11 @@ struct write {
     struct admin_slices impact_slices;
     uint64_t impact_seq; /* the first event of the watch ring that those two have not seen */
     unsigned impact_restarts;
-    json_t *changed_routes;     /* of the slice that is not complete; may be NULL */
-    struct admin_slices paused; /* see admin_ops.reserve */
+    json_t *changed_routes; /* of the slice that is not complete; may be NULL */
+    struct admin_reservation reservation;
+    json_t *named; /* the index of write_concerns; NULL until it is needed */
     bool is_reserved;
-    bool has_paused; /* `paused` had a state at the end of the last turn */
+    bool has_paused; /* reservation.paused had a state at the end of the last turn */
     struct admin_guard guard;
     json_t *last; /* a deleted object as it was */
     unsigned attempts;
@@ -154,6 +155,14 @@ MUST_CHECK int write_check_preconditions(const struct call *call, const struct o
 /* A write.before_plan hook. Checks preconditions, and appends a deletion for each pruned object. */
 MUST_CHECK int apply_before_plan(struct write *write, struct problem *problem,
                                  struct err_info *err);
+
+/* Whether the write's prune selects an object with this metadata. */
+bool prune_selects(const struct write *write, const struct kind *kind,
+                   const Skein__Metadata *metadata);
+
+/* admin_reservation.concerns of write->reservation. Defined in write_concerns.c. */
+bool write_concerns(struct admin_reservation *reservation, const struct kind *kind, const char *id,
+                    const Skein__Metadata *metadata);
 
 /*
  * Decides what becomes of objects that a write leaves unchanged on this node. Another node may have

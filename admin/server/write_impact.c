@@ -13,7 +13,7 @@ enum { RESTARTS_MAX = 3, CHANGED_PER_SLICE = 128 };
 
 void write_impact_reset(struct write *write)
 {
-    admin_slices_reset(&write->paused); /* it borrows from the slices */
+    admin_slices_reset(&write->reservation.paused); /* it borrows from the slices */
     admin_slices_reset(&write->move_slices);
     admin_slices_reset(&write->impact_slices);
 }
@@ -26,6 +26,13 @@ static bool invalidates(const struct write *write, const struct watch_event *eve
             event->kind->descriptor == &skein__settings__descriptor ||
             event->kind->descriptor == &skein__policy__descriptor ||
             plan_requests_find(&write->requests, event->kind, event->id) != NULL);
+}
+
+/* Events about members and endpoints, for example, are no reason to repeat a long slice. */
+static bool needs_slice(const struct write *write, const struct watch_event *event)
+{
+    return invalidates(write, event) ||
+           (event->kind != NULL && event->kind->descriptor == &skein__route__descriptor);
 }
 
 /* Adds the ids of some Routes that have changed since the last slice. */
@@ -85,8 +92,9 @@ static int predict(struct write *write, const json_t *changed_routes)
         .subject_count = write->dry_run ? plan->result_count : 0,
         .slices = &write->impact_slices,
         .changed_routes = changed_routes,
-        .paused = view->ops->reserve != NULL ? &write->paused : NULL,
+        .paused = view->ops->reserve != NULL ? &write->reservation.paused : NULL,
         .end_ns = write_pause_ns(write),
+        .read_backends = write->reservation.read_backends,
     };
     request.subjects = mem_array(request.subject_count + 1, sizeof(*request.subjects));
     for (size_t i = 0; i < request.subject_count; i++) {
@@ -107,7 +115,7 @@ int write_impact_slice(struct write *write)
 {
     const struct admin *admin = write->call->admin;
     int rc = RC_OK;
-    if (write->paused.state == NULL) {
+    if (write->reservation.paused.state == NULL) {
         write->changed_routes =
             write->changed_routes != NULL ? write->changed_routes : json_array();
         take_changed_routes(write, write->changed_routes);
@@ -116,13 +124,13 @@ int write_impact_slice(struct write *write)
     if (rc == RC_OK && admin->view.ops->predict != NULL) {
         rc = predict(write, write->changed_routes);
     }
-    if (write->paused.state == NULL) {
+    if (write->reservation.paused.state == NULL) {
         (void)json_array_clear(write->changed_routes);
     }
     const struct watch_event *event = NULL;
     while ((event = watch_ring_find(&admin->ring, write->impact_seq)) != NULL &&
-           event->kind == NULL) {
-        write->impact_seq++; /* an event about a member is no reason to repeat a long slice */
+           !needs_slice(write, event)) {
+        write->impact_seq++;
     }
     return rc == RC_OK && write->impact_seq != admin->ring.next_seq ? RC_AGAIN : rc;
 }

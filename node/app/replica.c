@@ -16,6 +16,7 @@
 #include "node/control/policy/policies.h"
 #include "node/control/routing/reservation.h"
 #include "node/control/status/status.h"
+#include "node/control/writes/overtaking.h"
 #include "proto/address_list.h"
 
 #include <stdio.h>
@@ -58,7 +59,7 @@ static void serve_object(void *ctx, const struct row *row)
 {
     struct node *node = ctx;
     struct objects_change change;
-    reservation_outdate(&node->control);
+    bool overtakes = overtaking_check_row(&node->control, row, NULL);
     default_cert_applied(node->control.default_cert, row);
     policies_row_applied(node->control.policies, row);
     objects_apply(node->control.objects, row, &change);
@@ -70,6 +71,9 @@ static void serve_object(void *ctx, const struct row *row)
         if (node->control.admin != NULL) {
             admin_notify(node->control.admin, objects_stored(object), change.now == NULL,
                          node->control.change_count);
+        }
+        if (overtakes) {
+            reservation_overtaken(&node->control, &change);
         }
     }
     objects_change_done(&change);
@@ -114,7 +118,7 @@ static void on_applied(void *ctx, const struct row *row, const struct row *old)
 {
     struct node *node = ctx;
     if (row->kind == HISTORY_ROW_KIND || row->kind == LIST_ROW_KIND || row->kind == KEYS_ROW_KIND) {
-        reservation_outdate(&node->control); /* staged rows depend on these */
+        (void)overtaking_check_row(&node->control, row, old); /* staged rows depend on these */
     }
     node->key_purge_due |= key_purge_is_needed(row);
     if ((row->flags & ROW_SECRET) != 0 && row_kind_has(row->kind, ROWS_NEED_KEYS) &&
@@ -235,6 +239,12 @@ static bool must_pause(void *ctx, uint64_t began_ms)
            time_mono_ms() >= began_ms + SLICE_MS;
 }
 
+static bool admits(void *ctx, const struct row *const *rows, size_t count)
+{
+    struct node *node = ctx;
+    return overtaking_admit_rows(&node->control, rows, count);
+}
+
 static bool is_paused(void *ctx)
 {
     const struct node *node = ctx;
@@ -249,6 +259,7 @@ static void complete(void *ctx)
 
 const struct gossip_ops node_gossip_ops = {
     .must_pause = must_pause,
+    .admits = admits,
     .persist = on_persist,
     .written = write_track_ended,
     .applied = on_applied,

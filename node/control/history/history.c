@@ -67,7 +67,9 @@ struct history {
     struct history_entry *entries;
     struct history_object *by_object;
     struct history_usage usage[HISTORY_CLASSES];
-    uint32_t next_slot; /* no slot below is known to be free */
+    uint32_t next_slot;  /* where the search for a free slot continues */
+    uint32_t freed_slot; /* where it begins once no recorder has slots that are not written yet */
+    size_t recorder_count;
     bool has_written;   /* since the last trim */
     size_t quarantined; /* rows of any kind, when history rows were last looked for among them */
     uint64_t sweep_ms;  /* when old records are next looked for */
@@ -302,6 +304,10 @@ struct recorder *history_recorder_new(struct history *history, const struct admi
                                       size_t count, const struct gossip_change *rows,
                                       size_t row_count)
 {
+    if (history->recorder_count++ == 0) {
+        history->next_slot = MIN(history->next_slot, history->freed_slot);
+        history->freed_slot = UINT32_MAX;
+    }
     struct recorder *recorder = mem_new(sizeof(*recorder));
     *recorder = (struct recorder){
         .history = history,
@@ -364,7 +370,8 @@ void history_recorder_free(struct recorder *recorder)
     if (recorder == NULL) {
         return;
     }
-    recorder->history->next_slot = MIN(recorder->history->next_slot, recorder->first_slot);
+    recorder->history->freed_slot = MIN(recorder->history->freed_slot, recorder->first_slot);
+    recorder->history->recorder_count--;
     gossip_draft_free(recorder->draft);
     for (size_t i = recorder->borrowed; i < recorder->count; i++) {
         mem_free(unconst(recorder->rows[i].id));
@@ -656,7 +663,7 @@ static void history_apply(void *self, const struct row *row, const struct row *o
     HASH_FIND(hh, history->entries, row->id, row->id_len, entry);
     if (entry != NULL && entry->is_own && !row_is_live(row)) {
         uint32_t slot = (uint32_t)strtoul(entry->slot + HISTORY_NODE_DIGITS, NULL, 16);
-        history->next_slot = MIN(history->next_slot, slot);
+        history->freed_slot = MIN(history->freed_slot, slot);
     }
     if (entry != NULL) {
         remove_entry(history, entry);

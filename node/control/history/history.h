@@ -15,8 +15,8 @@
 
 struct history;
 
-/* Adds the history records of `changes` to the rows of a write. It borrows both. No object and no
- * history row may change until history_recorder_free. */
+/* Adds the history records of `changes` to the rows of a write. It borrows both. These objects and
+ * their history rows must not change until history_recorder_free. */
 struct recorder *history_recorder_new(struct history *history, const struct admin_change *changes,
                                       size_t count, const struct gossip_change *rows,
                                       size_t row_count);

@@ -1148,6 +1148,20 @@ static void assessment_free(void *state)
     mem_free(assessment);
 }
 
+/* Whether the write cannot allow or deny an address outside the cluster for other Backends. */
+static bool keeps_address_policy(const struct admin_prediction *request)
+{
+    for (size_t i = 0; i < request->count; i++) {
+        const ProtobufCMessageDescriptor *type = request->changes[i].kind->descriptor;
+        if (type != &skein__route__descriptor && type != &skein__backend__descriptor &&
+            type != &skein__endpoint__descriptor && type != &skein__endpoint_drain__descriptor &&
+            type != &skein__certificate__descriptor && type != &skein__policy__descriptor) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Each slice previews the write anew, so nothing points to objects between slices. */
 static struct assessment *assessment_new(const struct impact_parts *parts,
                                          const struct admin_prediction *request,
@@ -1175,6 +1189,8 @@ static struct assessment *assessment_new(const struct impact_parts *parts,
                          .live = parts->routing,
                          .objects = parts->objects,
                          .is_undo = request->is_undo,
+                         .read_backends = request->read_backends,
+                         .keeps_address_policy = keeps_address_policy(request),
                          .owners = ownership_view(parts->ownership)};
     assessment->plain_routes = json_object();
     effective_changes_init(&assessment->effect, parts->objects, request->changes, request->count);

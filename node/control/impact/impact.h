@@ -24,6 +24,11 @@ struct impact_parts {
 /* See admin_ops.predict. */
 json_t *impact_predict(const struct impact_parts *parts, const struct admin_prediction *request);
 
+/* Whether a Backend has a usable endpoint that is not in the set `changed`, and that no change of
+ * other endpoints or of Routes can make unusable. Defined in suspects.c. */
+bool impact_backend_stays_usable(const struct routing *live, const char *backend,
+                                 const json_t *changed);
+
 /* ---- routing_limits.c ---- */
 
 /*

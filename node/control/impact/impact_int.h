@@ -1,6 +1,7 @@
 /*
  * What the files of a prediction share. Thread: the control thread. A prediction may pause, but no
- * object changes until it continues (routing/reservation.h).
+ * object changes until it continues (routing/reservation.h), except endpoints. Code that reads
+ * those must call preview_reads_endpoints, and may ask only whether one of them is usable.
  */
 #ifndef SKEIN_NODE_CONTROL_IMPACT_IMPACT_INT_H
 #define SKEIN_NODE_CONTROL_IMPACT_IMPACT_INT_H
@@ -50,7 +51,9 @@ struct preview {
     struct change_set changes;
     struct claim_write claims; /* of the same changes */
     const struct owner_view *owners;
-    bool is_undo; /* as in struct admin_prediction */
+    bool is_undo; /* these two are as in struct admin_prediction */
+    json_t *read_backends;
+    bool keeps_address_policy; /* the value for read_backends */
 
     struct routing *routing; /* valid after preview_settle */
     struct preview_item *items;
@@ -63,6 +66,9 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
 /* As preview_add, but returns NULL if the object has not been added. */
 const struct object *preview_find(const struct preview *preview, const struct kind *kind,
                                   const char *id);
+
+/* Records that the result depends on the endpoints of this Backend. */
+void preview_reads_endpoints(const struct preview *preview, const char *backend);
 
 /* A step. Adds the Routes and TcpRoutes that `from` has. Returns whether any of those in this call
  * exists here. */

@@ -3,6 +3,7 @@
  */
 #include "node/control/impact/impact_int.h"
 
+#include "admin/server/show.h"
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "node/base/timesrc.h"
@@ -17,7 +18,6 @@
 #include <string.h>
 
 struct preview_item {
-    const void *source; /* the stored object or the change */
     struct object object;
     struct object_message message; /* borrows metadata and spec, and owns the status */
     ProtobufCMessage *stamped;
@@ -61,31 +61,49 @@ bool endpoint_is_usable(const struct endpoint_node *node)
            (node->host != NULL || egress_allows(node, &node->addr));
 }
 
+void preview_reads_endpoints(const struct preview *preview, const char *backend)
+{
+    if (preview->read_backends != NULL) {
+        (void)json_object_set_new_nocheck(preview->read_backends, backend,
+                                          json_boolean(preview->keeps_address_policy));
+    }
+}
+
+/* The table compares hashes before keys, so it tells apart the kinds that have the same id. */
+static unsigned item_hash(const struct kind *kind, const char *id)
+{
+    unsigned hash = 0;
+    HASH_VALUE(id, strlen(id), hash);
+    return hash + kind->number;
+}
+
 const struct object *preview_find(const struct preview *preview, const struct kind *kind,
                                   const char *id)
 {
-    const void *source = change_set_find(&preview->changes, kind, id);
-    source = source != NULL ? source : objects_find(preview->objects, kind, id);
     const struct preview_item *item = NULL;
-    HASH_FIND_PTR(preview->items, &source, item);
+    unsigned hash = item_hash(kind, id);
+    HASH_FIND_BYHASHVALUE(hh, preview->items, id, strlen(id), hash, item);
     return item != NULL ? &item->object : NULL;
 }
 
 const struct object *preview_add(struct preview *preview, const struct kind *kind, const char *id)
 {
+    const struct object *known = preview_find(preview, kind, id);
+    if (known != NULL) {
+        return known;
+    }
+    char backend[OBJECT_ID_MAX + 1];
+    if (kind->descriptor == &skein__backend__descriptor) {
+        preview_reads_endpoints(preview, id);
+    } else if (kind->descriptor == &skein__endpoint__descriptor) {
+        preview_reads_endpoints(preview, endpoint_backend_id(id, backend));
+    }
     const struct admin_change *change = change_set_find(&preview->changes, kind, id);
     const struct object *stored = objects_find(preview->objects, kind, id);
     if (change != NULL ? change->message == NULL : stored == NULL) {
         return NULL;
     }
-    const void *source = change != NULL ? (const void *)change : stored;
-    struct preview_item *item = NULL;
-    HASH_FIND_PTR(preview->items, &source, item);
-    if (item != NULL) {
-        return &item->object;
-    }
-    item = mem_new(sizeof(*item));
-    item->source = source;
+    struct preview_item *item = mem_new(sizeof(*item));
     if (change != NULL && change->role == ADMIN_REPEAT) { /* only its Policies change */
         item->object = *stored;
         item->object.id = change->id;
@@ -112,7 +130,8 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
     }
     item->message.status = NULL;
     item->object.message = &item->message;
-    HASH_ADD_PTR(preview->items, source, item);
+    unsigned hash = item_hash(kind, id);
+    HASH_ADD_KEYPTR_BYHASHVALUE(hh, preview->items, item->object.id, strlen(id), hash, item);
     return &item->object;
 }
 

@@ -9,10 +9,12 @@
 #include "node/base/work_count.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile_match.h"
+#include "node/control/impact/impact.h"
 #include "node/control/impact/impact_certificates.h"
 #include "node/control/impact/lead_index.h"
 #include "node/control/impact/protection.h"
 #include "node/control/impact/wider_exposure.h"
+#include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_pool.h"
@@ -94,6 +96,22 @@ bool pool_is_usable(const struct pool *pool)
            !pool_has_endpoint(find_pool(live, pool->name), live);
 }
 
+bool impact_backend_stays_usable(const struct routing *live, const char *backend,
+                                 const json_t *changed)
+{
+    const struct pool *pool = find_pool(live, backend);
+    if (pool == NULL || pool->tcp_count != 0) {
+        return false; /* its endpoints could close a loop for another Backend */
+    }
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
+        if (json_object_get(changed, node->id) == NULL && endpoint_is_usable(node) &&
+            !is_down(live, node) && (node->host != NULL || !egress_is_listener(node))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool shards_have_server(const struct shards *shards, uint64_t mask)
 {
     bool has = shards->count == 0 || shards_forwarding(shards, mask) != 0;
@@ -160,6 +178,7 @@ static bool has_sound_targets(const struct preview *after, const Skein__Route *r
         const Skein__Target *target = route->spec->to[i];
         char *id = mem_printf("%s/%s", route->metadata->namespace_,
                               target->backend != NULL ? target->backend : "");
+        preview_reads_endpoints(after, id);
         is_sound = target->namespace_ == NULL && (!target->has_weight || target->weight > 0) &&
                    pool_has_endpoint(find_pool(after->live, id), after->live) &&
                    change_set_find(&after->changes, kind_by_name("Backend"), id) == NULL &&

@@ -62,10 +62,12 @@ enum node_phase {
     NODE_STOPPING, /* handles are being closed */
 };
 
-/* See writes/reservation.h. */
+/* See routing/reservation.h. */
 struct reservation {
-    struct admin_slices *paused;     /* of the write that has the reservation, or NULL */
-    size_t kept_objects, kept_pools; /* the routing_mark of what that write has decoded */
+    struct admin_reservation *holder; /* of the write that has the reservation, or NULL */
+    size_t kept_objects, kept_pools;  /* the routing_mark of what that write has decoded */
+    struct replaced_object *replaced; /* see reservation_overtaken */
+    struct json_t *changed_endpoints; /* writes/overtaking.c; a set of ids, or NULL */
     uint64_t began_ms;
     uint64_t next_ms; /* no further reservation begins earlier */
     bool has_waiters; /* local writes that were blocked have not had their turn yet */

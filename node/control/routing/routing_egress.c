@@ -639,6 +639,11 @@ bool egress_allows(const struct endpoint_node *node, const struct addr *addr)
     return decide(node, addr).denial == NULL;
 }
 
+bool egress_is_listener(const struct endpoint_node *node)
+{
+    return decide(node, &node->addr).listener != LISTEN_NONE;
+}
+
 bool egress_allows_any(const struct endpoint_node *node)
 {
     struct addr addrs[RESOLVER_ADDRS_MAX];

@@ -70,6 +70,9 @@ bool egress_denial(const struct endpoint_node *node, const struct addr *addr,
  * the text with mem_free. */
 char *egress_nameservers(const struct pool *pool);
 
+/* Whether the endpoint, which is not a name, leads to a listener of the cluster. */
+bool egress_is_listener(const struct endpoint_node *node);
+
 /* Whether the endpoint has an address that is not denied. */
 bool egress_allows_any(const struct endpoint_node *node);
 

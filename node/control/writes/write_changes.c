@@ -15,6 +15,7 @@
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_tcp.h"
 #include "node/control/status/placement.h"
+#include "node/control/writes/overtaking.h"
 #include "node/control/writes/quotas.h"
 #include "node/control/writes/write_policies.h"
 #include "node/control/writes/writes.h"
@@ -404,7 +405,8 @@ bool write_stage(void *ctx, const struct admin_staging *request)
 static struct admin_slices *find_staged(const struct control *control,
                                         const struct admin_change *changes)
 {
-    struct admin_slices *paused = control->reservation.paused;
+    struct admin_reservation *holder = control->reservation.holder;
+    struct admin_slices *paused = holder != NULL ? &holder->paused : NULL;
     const struct staging_state *staging =
         paused != NULL && paused->release == staging_free ? paused->state : NULL;
     return staging != NULL && staging->changes == changes ? paused : NULL;
@@ -456,15 +458,21 @@ int write_changes(struct control *control, const struct admin_change *changes, s
     if (staged != NULL) {
         return commit_staged(staged->state, ret_token, err);
     }
-    if (ret_token != NULL && reservation_blocks(control)) {
-        return RC_BUSY;
+    enum overtaking overtaking =
+        ret_token != NULL ? overtaking_admit_write(control, changes, count) : OVERTAKING_NEVER;
+    if (ret_token != NULL && overtaking == OVERTAKING_NEVER) {
+        if (reservation_blocks(control)) {
+            return RC_BUSY;
+        }
+        reservation_outdate(control); /* staged rows may have the keys of this write */
     }
-    if (ret_token != NULL) {
-        reservation_outdate(control); /* staged rows may have the history slots of this write */
+    rc = RC_BUSY;
+    if (overtaking != OVERTAKING_LATER) {
+        struct admin_slices own = staging_new(control, changes, count, ret_token == NULL);
+        ((struct staging_state *)own.state)->further = further;
+        rc = commit_staged(own.state, ret_token, err);
+        admin_slices_reset(&own);
     }
-    struct admin_slices own = staging_new(control, changes, count, ret_token == NULL);
-    ((struct staging_state *)own.state)->further = further;
-    rc = commit_staged(own.state, ret_token, err);
-    admin_slices_reset(&own);
+    write_track_note_overtaking(control, rc == RC_BUSY && overtaking != OVERTAKING_NEVER);
     return rc;
 }

@@ -54,7 +54,9 @@ struct writes {
     struct node_write *confirming; /* durable here; waiting for other nodes */
     struct node_write *finished;   /* done is due */
     struct node_settled *settled;
-    uint64_t unwritable_since_ms; /* the core does not take writes; 0: it does */
+    struct node_settled *overtaking; /* the same, but they do not wait for a reservation to end */
+    bool may_overtake;               /* see write_track_note_overtaking */
+    uint64_t unwritable_since_ms;    /* the core does not take writes; 0: it does */
 };
 
 bool write_track_must_wait(struct control *control)
@@ -93,11 +95,21 @@ void write_track_settled(void *ctx, void (*callback)(void *arg), void *arg)
     struct node_settled *settled = mem_new(sizeof(*settled));
     settled->callback = callback;
     settled->arg = arg;
-    LL_APPEND(control->writes->settled, settled);
+    if (control->writes->may_overtake) {
+        LL_APPEND(control->writes->overtaking, settled);
+    } else {
+        LL_APPEND(control->writes->settled, settled);
+    }
+    control->writes->may_overtake = false;
     if (control->writes->writing == NULL) {
         /* Nothing will end: let the loop turn once without sleeping. */
         control_wake(control, 0);
     }
+}
+
+void write_track_note_overtaking(struct control *control, bool may_overtake)
+{
+    control->writes->may_overtake = may_overtake;
 }
 
 bool write_track_is_writing(void *ctx)
@@ -239,11 +251,10 @@ static void answer(struct control *control, struct node_write *write)
     mem_free(write);
 }
 
-static void call_settled(struct control *control)
+static void call_settled(struct node_settled **list)
 {
-    struct node_settled *settled = control->writes->settled;
-    control->writes->settled = NULL;
-    control->reservation.has_waiters = false;
+    struct node_settled *settled = *list;
+    *list = NULL;
     while (settled != NULL) {
         struct node_settled *next = settled->next;
         settled->callback(settled->arg);
@@ -272,11 +283,16 @@ static void deliver(void *self UNUSED, struct control *control)
         DL_DELETE(control->writes->finished, write);
         answer(control, write);
     }
-    if (ended && !later && !cert_checks_busy(control->cert_checks)) {
-        call_settled(control);
+    const struct admin_reservation *holder = control->reservation.holder;
+    if (ended && (holder == NULL || !holder->awaits_disk)) {
+        call_settled(&control->writes->overtaking);
     }
-    if (control->writes->confirming != NULL ||
-        (control->writes->settled != NULL && control->writes->writing == NULL)) {
+    if (ended && !later && !cert_checks_busy(control->cert_checks)) {
+        control->reservation.has_waiters = false;
+        call_settled(&control->writes->settled);
+    }
+    bool has_waiters = control->writes->settled != NULL || control->writes->overtaking != NULL;
+    if (control->writes->confirming != NULL || (has_waiters && control->writes->writing == NULL)) {
         control_wake(control, CONFIRM_TICK_MS);
     }
 }
@@ -298,7 +314,8 @@ void write_track_abort(struct control *control)
                     "is not known");
         mem_free(write);
     }
-    call_settled(control);
+    call_settled(&control->writes->overtaking);
+    call_settled(&control->writes->settled);
 }
 
 static int writes_on_start(struct control *control, struct err_info *err UNUSED)

@@ -31,6 +31,10 @@ void write_track(struct control *control, uint64_t token, enum admin_ack ack, ad
 void write_track_ended(void *ctx, uint64_t token, int rc, uint64_t seq);
 void write_track_settled(void *ctx, void (*callback)(void *arg), void *arg);
 
+/* Whether the write that has just got RC_BUSY may try again before the reservation ends. This
+ * applies to the next write_track_settled. */
+void write_track_note_overtaking(struct control *control, bool may_overtake);
+
 /* admin_ops.is_writing; ctx is the struct control. */
 bool write_track_is_writing(void *ctx);
 

@@ -1,0 +1,162 @@
+"""Changes of endpoints go before a large write that is not committed yet, and its results still hold."""
+
+import contextlib
+import itertools
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
+
+import pytest
+
+from support.api import backend, documents, route
+from support.cluster import Cluster
+from support.size import sized
+from support.wait import SLOW, until
+
+pytestmark = pytest.mark.xdist_group("overtaking")
+
+COUNT = sized(300, 1500)
+NUMBERS = itertools.count(1)
+STEADY = "192.0.2.1:80"
+ENDPOINTS = "/v1/namespaces/default/endpoints"
+BACKENDS = "/v1/namespaces/default/backends"
+COUNTERS = ("skein_admin_overtaking_changes_total", "skein_admin_write_restarts_total")
+
+
+@pytest.fixture(name="pair", scope="module")
+def fixture_pair(tmp_path_factory):
+    cluster = Cluster(tmp_path_factory.mktemp("overtaking"), 2, workers=1).start()
+    cluster[0].api.apply(documents(backend("web", STEADY), *sites()))
+    yield cluster
+    cluster.stop()
+
+
+def sites(target="web"):
+    version = next(NUMBERS)
+    return [route(f"r{i}", f"h{i % 7}.test", target, path=f"/v{version}/{i}") for i in range(COUNT)]
+
+
+def address():
+    return f"192.0.2.2:{next(NUMBERS)}"
+
+
+def call(node, method, path, body=None, headers=None):
+    return node.api.call(method, path, body, headers, timeout=60 * SLOW, expect=(200, 201))
+
+
+@contextlib.contextmanager
+def repeating(action):
+    """Runs the action without a break, and once more after the block."""
+    stop = Event()
+
+    def repeat():
+        while not stop.is_set():
+            action()
+        action()
+
+    with ThreadPoolExecutor() as pool:
+        task = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            stop.set()
+        task.result()
+
+
+def apply_beside(node, action, objects, query=""):
+    """Returns how many changes the apply has let through, and how often it has begun again."""
+    before = [node.api.metric(name) for name in COUNTERS]
+    with repeating(action):
+        call(node, "POST", f"/v1/apply{query}", documents(*objects))
+    return [node.api.metric(name) - count for name, count in zip(COUNTERS, before)]
+
+
+def endpoints_of(node, name):
+    return {endpoint["address"] for endpoint in node.api.get("backends", name)["spec"].get("endpoints", [])}
+
+
+def endpoint_routes(node):
+    path = f"{ENDPOINTS}/web/{address()}"
+    call(node, "PUT", path, {"spec": {"weight": 2}})
+    call(node, "POST", f"{path}/drain")
+    call(node, "DELETE", path)
+
+
+def ordered_list(node):
+    """The order is a field of the Backend. The history fills a slot, and frees it again."""
+    for _ in range(2):
+        call(node, "POST", "/v1/apply", documents(backend("web", address(), STEADY, balance="First")))
+    call(node, "DELETE", "/v1/history?kind=Backend&namespace=default&name=web")
+
+
+def long_list(node):
+    """It does not fit a datagram, and leaves the Backend none of its endpoints."""
+    call(node, "PUT", f"{BACKENDS}/unused", backend("unused", *(address() for _ in range(20))))
+
+
+@pytest.mark.parametrize("change, receiver, query", [
+    (endpoint_routes, 0, "?strict=true"), (ordered_list, 0, ""), (endpoint_routes, 1, ""), (long_list, 1, ""),
+    *(pytest.param(*case, marks=pytest.mark.long) for case in (
+        (ordered_list, 1, "?strict=true"), (long_list, 0, ""), (endpoint_routes, 0, "?dryRun=true")))])
+def test_an_independent_change_leaves_the_large_write_its_work(pair, change, receiver, query):
+    change(pair[receiver])
+    pair.wait_in_step()
+
+    def is_overtaken():
+        objects = sites()
+        overtaken, restarts = apply_beside(pair[0], lambda: change(pair[receiver]), objects, query)
+        pair.wait_in_step()
+        return overtaken > 0 and restarts == 0 and objects
+
+    path = until(is_overtaken, "a change goes first", 60)[-1]["spec"]["path"]
+    assert endpoints_of(pair[0], "web") == endpoints_of(pair[1], "web")
+    for node in pair if "dryRun" not in query else ():
+        assert node.api.get("routes", f"r{COUNT - 1}")["spec"]["path"] == path
+        for i in range(0, COUNT, 10):
+            newest = call(node, "GET", f"/v1/history?kind=Route&namespace=default&name=r{i}").json()["items"][0]
+            assert path.replace(f"/{COUNT - 1}", f"/{i}") in newest["diff"][0].values(), newest
+
+
+@pytest.mark.parametrize("prunes", [False, True])
+def test_the_large_write_removes_the_endpoints_that_went_first(pair, prunes):
+    """It states the Backend's list, or prunes by a label. It also ends, although the changes never stop."""
+    node, name = pair[0], f"pool{next(NUMBERS)}"
+    node.api.apply(documents(backend(name, STEADY)))
+    labels = {"app": name}
+    own = {**backend("labeled", STEADY), "metadata": {"name": "labeled", "labels": labels}}
+
+    def has_yielded():
+        added = []
+
+        def add():
+            endpoint = address()
+            response = call(node, "PUT", f"{ENDPOINTS}/{name}/{endpoint}", {"metadata": {"labels": labels}})
+            added.append((endpoint, response.json()["revision"]))
+
+        add()
+        _, restarts = apply_beside(node, add, [own if prunes else backend(name, STEADY), *sites()],
+                                   f"?prune=true&selector=app={name}" if prunes else "")
+        # The revision counts rows, so it jumps where the large write is.
+        later = next(i for i in range(1, len(added)) if added[i][1] - added[i - 1][1] >= COUNT)
+        assert not endpoints_of(node, name) & {endpoint for endpoint, _ in added[:later]}
+        return restarts > 0
+
+    until(has_yielded, "the large write begins again", 60)
+
+
+def test_strict_mode_sees_the_loss_of_the_last_endpoint(pair):
+    """Each of the two writes is harmless alone. The removal is sent once the large write has paused."""
+    node, name = pair[0], f"spare{next(NUMBERS)}"
+    node.api.apply(documents(backend(name, STEADY), backend("unused", STEADY)))
+
+    def slices():
+        text = call(node, "GET", "/metrics").text
+        return int(text.split("\nskein_admin_slices_total ")[1].split()[0])
+
+    before = slices()
+    call(node, "POST", "/v1/apply?dryRun=true", documents(*sites(name)))
+    needed = slices() - before
+    with ThreadPoolExecutor() as pool:
+        large = pool.submit(node.api.call, "POST", "/v1/apply?strict=true", documents(*sites(name)), timeout=60 * SLOW)
+        until(lambda: large.done() or slices() >= before + 1.5 * needed, "the write is under way", 60, pause=0.002)
+        removal = node.api.call("DELETE", f"{ENDPOINTS}/{name}/{STEADY}?strict=true", timeout=60 * SLOW)
+        assert sorted([large.result().status, removal.status]) == [200, 409]
