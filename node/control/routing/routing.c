@@ -148,9 +148,21 @@ const struct route *route_next_table(const struct route *route)
 
 const struct object *route_object(const struct route *route)
 {
-    return route->is_packed
+    return route->is_packed && !route->is_pinned
                ? objects_find(route->routing->objects, route->routing->route_kind, route->id)
                : route->held;
+}
+
+void route_set_pinned(struct routing *routing, struct route *route, bool is_pinned)
+{
+    if (is_pinned && !route->is_pinned) {
+        route->held = route_object(route);
+        objects_pin(route->held);
+    } else if (!is_pinned && route->is_pinned) {
+        objects_unpin(routing->objects, route->held);
+        route->routing = routing;
+    }
+    route->is_pinned = is_pinned;
 }
 
 const struct route_extra *route_extra(const struct route *route)
@@ -260,6 +272,7 @@ static void route_leave_table(struct routing *routing, struct route *route)
     pools_release(routing, route->pools, route->pool_count);
     probe_route_remove(route);
     route_tls_remove(routing, route);
+    route_set_pinned(routing, route, false);
     route_free(route);
 }
 

@@ -163,7 +163,10 @@ static void pool_compile(struct routing *routing, struct pool *pool)
 
 /* ---- hosts ---- */
 
-enum { LARGE_HOST_ROUTES = 128 };
+enum {
+    LARGE_HOST_ROUTES = 128,
+    PINNED_HOST_ROUTES = 1000, /* each write reads all of them, and decoding would take longest */
+};
 
 /* They may have served until a moment ago, or under an earlier version. One line tells of all. */
 static void log_foreign(struct routing *routing)
@@ -406,11 +409,12 @@ struct regex *route_precompile(const struct route *route)
     if (route->host->route_count < LARGE_HOST_ROUTES || route->refused) {
         return NULL;
     }
-    CRASH_SCOPE(object_crash_subject(route_object(route)));
     const Skein__RouteSpec *spec = route_spec(route_object(route));
-    return spec->path != NULL && compile_path_type(spec) == PATH_REGEX
-               ? regex_new(spec->path, false, NULL)
-               : NULL;
+    if (spec->path == NULL || compile_path_type(spec) != PATH_REGEX) {
+        return NULL;
+    }
+    CRASH_SCOPE(object_crash_subject(route_object(route)));
+    return regex_new(spec->path, false, NULL);
 }
 
 /* It has no part in the TLS of its host, unless match.clients selects among relaying routes. */
@@ -689,8 +693,13 @@ void host_preparation_end(struct routing *routing)
 static bool host_prepare(struct routing *routing, const struct host *host)
 {
     struct host_preparation *preparation = &routing->flush.preparation;
-    if (host->route_count < LARGE_HOST_ROUTES || routing->proxy == NULL ||
-        routing->objects == NULL) {
+    if (routing->proxy == NULL || routing->objects == NULL) {
+        return true;
+    }
+    if (host->route_count < LARGE_HOST_ROUTES) {
+        for (struct route *route = host->routes; route != NULL; route = route->next) {
+            route_set_pinned(routing, route, false);
+        }
         return true;
     }
     if (preparation->host != host) {
@@ -702,8 +711,9 @@ static bool host_prepare(struct routing *routing, const struct host *host)
             .size = host->route_count};
     }
     while (preparation->count < preparation->size && flush_takes_item(routing)) {
-        const struct route *route = preparation->next;
+        struct route *route = preparation->next;
         preparation->next = route->next;
+        route_set_pinned(routing, route, host->route_count >= PINNED_HOST_ROUTES);
         preparation->routes[preparation->count++] = (struct prepared_route){
             route_object(route), host_is_elsewhere(host) ? NULL : route_precompile(route)};
         objects_pin(route_object(route));

@@ -34,7 +34,7 @@ struct route {
     const char *id; /* the text of route_tls_lead follows */
     union {
         const struct object *held;     /* see route_object */
-        const struct routing *routing; /* with is_packed */
+        const struct routing *routing; /* with is_packed, unless is_pinned */
     };
     struct host *host;
     struct route_extra *extra; /* NULL: nothing of it; see route_extra */
@@ -43,6 +43,7 @@ struct route {
     struct route *prev, *next; /* in host->routes */
     UT_hash_handle hh;         /* by object id */
     bool is_packed : 1;
+    bool is_pinned : 1; /* see route_set_pinned */
     bool admitted : 1;
     bool terminates_tls : 1;
     bool requires_tls : 1; /* with terminates_tls: it refuses plaintext requests */
@@ -131,7 +132,7 @@ enum flush_stage {
 /* The routes of a large host, decoded and pinned in the slices before it is compiled. */
 struct host_preparation {
     const struct host *host; /* NULL: none */
-    const struct route *next;
+    struct route *next;
     struct prepared_route *routes;
     size_t count;
     size_t size;
@@ -235,6 +236,9 @@ static inline bool route_takes_requests(const struct route *route, unsigned prot
 /* ---- routing.c: the index ---- */
 
 const struct object *route_object(const struct route *route);
+
+/* Keeps the Route decoded while it is in the index, or ends that. Only with routing->objects. */
+void route_set_pinned(struct routing *routing, struct route *route, bool is_pinned);
 
 /* Drops a host that has no route and is off the list of marks. */
 void host_free(struct routing *routing, struct host *host);
