@@ -185,6 +185,7 @@ struct admin_prediction {
     /* Gets the id of each Backend whose endpoints the prediction reads. The value is true if the
      * write cannot change which of their addresses are allowed. May be NULL. */
     json_t *read_backends;
+    uint64_t *previewed; /* counts the objects in the previews; may be NULL */
     bool is_undo; /* of a guard: report only lost protection, including earlier credentials */
     bool ignores_addresses; /* a port may open on further addresses */
 };

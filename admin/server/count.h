@@ -25,6 +25,7 @@ struct count {
     uint64_t auth_throttled;
     uint64_t forbidden;
     uint64_t slices;
+    uint64_t previewed; /* see admin_prediction */
     uint64_t overtaken; /* the sum of admin_reservation.overtaken */
     uint64_t restarts;  /* of writes that had the reservation */
 };

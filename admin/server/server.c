@@ -331,6 +331,8 @@ void admin_metrics(const struct admin *admin, struct buf *out)
         out, "skein_admin_overtaking_changes_total",
         "Changes of endpoints that preceded a large write in progress, which kept its work.",
         admin->count.overtaken);
+    text_counter(out, "skein_admin_previewed_objects_total",
+                 "Objects that impact checks have put into a preview.", admin->count.previewed);
     text_counter(out, "skein_admin_write_restarts_total",
                  "Times that a write which had reserved the node began again after a change.",
                  admin->count.restarts);

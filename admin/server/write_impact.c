@@ -94,6 +94,7 @@ static int predict(struct write *write, const json_t *changed_routes)
         .changed_routes = changed_routes,
         .paused = view->ops->reserve != NULL ? &write->reservation.paused : NULL,
         .end_ns = write_pause_ns(write),
+        .previewed = &write->call->admin->count.previewed,
         .read_backends = write->reservation.read_backends,
     };
     request.subjects = mem_array(request.subject_count + 1, sizeof(*request.subjects));

@@ -16,6 +16,8 @@
 #include "node/control/impact/impact_int.h"
 #include "node/control/impact/impact_on_demand.h"
 #include "node/control/impact/impact_policies.h"
+#include "node/control/impact/lead_index.h"
+#include "node/control/impact/near_routes.h"
 #include "node/control/impact/protection.h"
 #include "node/control/impact/wider_exposure.h"
 #include "node/control/ownership/ownership.h"
@@ -1065,10 +1067,27 @@ static void add_changes(void *state)
     assessment->has_suspects = suspects_add_changes(assessment->suspects);
 }
 
-static void add_exposures(void *state)
+static void find_exposures(void *state)
 {
     struct assessment *assessment = state;
     assessment->takeovers.exposures = exposures_find(assessment->second_hosts);
+}
+
+/* Exposures and statuses read whole hosts. */
+static void narrow_previews(void *state)
+{
+    struct assessment *assessment = state;
+    const struct admin_prediction *request = assessment->request;
+    if (assessment->takeovers.exposures.count == 0 && request->subject_count == 0 &&
+        !request->is_undo && json_array_size(request->changed_routes) == 0) {
+        assessment->before.near = assessment->after.near = near_routes_find(&assessment->after);
+    }
+}
+
+static void add_exposures(void *state)
+{
+    struct assessment *assessment = state;
+    exposures_add_routes(assessment->second_hosts);
     assessment->has_suspects |=
         assessment->takeovers.exposures.count > 0 || assessment->takeovers.exposures.is_truncated;
 }
@@ -1108,6 +1127,15 @@ static void describe_all(void *state)
     losses_describe(&assessment->losses, assessment->warnings);
 }
 
+static void count_previewed(void *state)
+{
+    const struct assessment *assessment = state;
+    if (assessment->request->previewed != NULL) {
+        *assessment->request->previewed +=
+            preview_count(&assessment->before) + preview_count(&assessment->after);
+    }
+}
+
 static void free_previews(void *state)
 {
     struct assessment *assessment = state;
@@ -1133,6 +1161,8 @@ static void assessment_free(void *state)
         suspects_free(assessment->suspects);
         exposures_free(assessment->second_hosts);
     }
+    mem_free(assessment->after.near);
+    indexed_hosts_free(assessment->after.indexed);
     exposure_check_free(assessment->exposure);
     owner_view_free(assessment->owners);
     claim_write_deinit(&assessment->after.claims);
@@ -1218,6 +1248,8 @@ static json_t *predict_slice(const struct impact_parts *parts,
                                         assess_overrides,
                                         index_plain_routes,
                                         assess_hidden_https,
+                                        find_exposures,
+                                        narrow_previews,
                                         add_changes,
                                         assess_on_demand,
                                         add_exposures,
@@ -1227,6 +1259,7 @@ static json_t *predict_slice(const struct impact_parts *parts,
                                         count_policy_routes,
                                         add_policy_routes,
                                         predict_statuses,
+                                        count_previewed,
                                         free_previews,
                                         NULL};
     struct admin_slices *paused =

@@ -54,8 +54,10 @@ struct preview {
     bool is_undo; /* these two are as in struct admin_prediction */
     json_t *read_backends;
     bool keeps_address_policy; /* the value for read_backends */
+    const struct route **near; /* see near_routes.h; may be NULL */
 
-    struct routing *routing; /* valid after preview_settle */
+    struct indexed_host *indexed; /* the cache for host_overlapping_routes */
+    struct routing *routing;      /* valid after preview_settle */
     struct preview_item *items;
     struct preview_item *settled; /* the last item that is in the index */
 };
@@ -66,6 +68,11 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
 /* As preview_add, but returns NULL if the object has not been added. */
 const struct object *preview_find(const struct preview *preview, const struct kind *kind,
                                   const char *id);
+
+size_t preview_count(const struct preview *preview);
+
+/* Adds the routes of a live host, or those that stand for them. */
+void preview_add_host(struct preview *preview, const struct host *host);
 
 /* Records that the result depends on the endpoints of this Backend. */
 void preview_reads_endpoints(const struct preview *preview, const char *backend);
@@ -150,8 +157,10 @@ struct host_scan *exposures_new(struct preview *before, struct preview *after,
                                 struct loss_list *losses);
 void exposures_free(struct host_scan *scan);
 
-/* Adds the routes of both hosts of each result to the previews. The scan owns the list. */
+/* A step. The scan owns the list. */
 struct exposure_list exposures_find(struct host_scan *scan);
+/* A later step. Adds the routes of both hosts of each result to the previews. */
+void exposures_add_routes(struct host_scan *scan);
 
 /* Visits the Backends that a route of any kind may send further traffic to. The arguments are the
  * messages of two versions, and either may be NULL. */

@@ -179,6 +179,12 @@ static struct selector selector_of(const Skein__RouteSpec *spec,
     return (struct selector){spec, NULL, path_lead_of(path, compile_path_type(spec)), settings};
 }
 
+bool spec_lacks_lead_key(const Skein__RouteSpec *spec, const Skein__SettingsSpec *settings)
+{
+    const struct selector selector = selector_of(spec, settings);
+    return selector.lead.len != 0 && selector_plain_length(&selector) == 0;
+}
+
 static struct indexed_host *index_host(const struct host *host, const Skein__SettingsSpec *settings)
 {
     struct indexed_host *indexed = mem_new(sizeof(*indexed) + (host->route_count * sizeof(void *)));

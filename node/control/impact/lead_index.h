@@ -29,6 +29,9 @@ size_t lead_set_next(const struct lead_set *set, size_t from);
 
 /* ---- hosts of the live index ---- */
 
+/* Whether the route's paths have a literal start that the index cannot use, as /a//b has. */
+bool spec_lacks_lead_key(const Skein__RouteSpec *spec, const Skein__SettingsSpec *settings);
+
 struct indexed_host;
 
 /* Returns the routes whose paths may overlap those of `spec`, in the host's order and followed by

@@ -135,6 +135,11 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
     return &item->object;
 }
 
+size_t preview_count(const struct preview *preview)
+{
+    return HASH_COUNT(preview->items);
+}
+
 bool preview_add_routes(struct preview *preview, const struct preview *from)
 {
     struct impact_cursor *cursor = preview->cursor;
@@ -161,13 +166,26 @@ static bool add_object(void *preview, const struct object *object)
     return true;
 }
 
+void preview_add_host(struct preview *preview, const struct host *host)
+{
+    if (preview->near != NULL && preview->near[0]->host == host) {
+        for (const struct route **at = preview->near; *at != NULL; at++) {
+            (void)add_object(preview, route_object(*at));
+        }
+        return;
+    }
+    for (const struct route *at = host->routes; at != NULL; at = at->next) {
+        (void)add_object(preview, route_object(at));
+    }
+}
+
 static void add_host(struct preview *preview, const struct route_table *table, const char *name)
 {
     const struct route_table *live = table != NULL ? table_find(preview->live, table->name) : NULL;
     const struct host *host =
         table == NULL || live != NULL ? host_find(preview->live, live, name) : NULL;
-    for (const struct route *at = host != NULL ? host->routes : NULL; at != NULL; at = at->next) {
-        (void)add_object(preview, route_object(at));
+    if (host != NULL) {
+        preview_add_host(preview, host);
     }
 }
 

@@ -25,6 +25,7 @@ struct host_scan {
     struct preview *after;
     struct loss_list *losses;
     size_t step;
+    size_t adding_step;
     bool has_grants;  /* a Backend with routes allows a further namespace */
     bool has_ports;   /* a port route uses one of `backends` */
     bool has_sources; /* the first pass, which only names the Backends, is over */
@@ -36,7 +37,6 @@ struct host_scan {
     json_t *guarded;                /* host_is_guarded, by the address of the host */
     json_t *succeeded;              /* likewise, whether a route of the host may_succeed */
     json_t *uncovered;              /* the names of hosts on which a route gives up paths */
-    struct indexed_host *indexed;
     struct exposure_list found;
     size_t pairs[2]; /* that each pass of add_successors has compared */
 };
@@ -368,8 +368,12 @@ static void note_route(struct host_scan *scan, struct gained_backend *backend,
                        const struct route *route)
 {
     const Skein__RouteSpec *spec = route_spec(route_object(route));
+    bool is_guarded = host_is_guarded(scan, route->host);
+    if (!is_guarded && backend->open.count == SOURCES_MAX && !route_matches_all(spec)) {
+        return;
+    }
     bool sends = sends_to(message_of(route), backend->pool->name);
-    if (!host_is_guarded(scan, route->host)) {
+    if (!is_guarded) {
         if (sends && json_object_get(scan->uncovered, route->host->name) == NULL) {
             backend->is_public = route_matches_all(spec);
             add_sample(&backend->open, (struct route_sample){.route = route});
@@ -661,7 +665,7 @@ static void add_successors_on_host(struct host_scan *scan, const struct route *c
     bool sends =
         cover->target_count == 1 && cover->pools[0] != NULL && sends_to(old, cover->pools[0]->name);
     const struct route **near =
-        host_overlapping_routes(&scan->indexed, cover->host, old->spec, settings);
+        host_overlapping_routes(&scan->after->indexed, cover->host, old->spec, settings);
     for (const struct route **at = near; *at != NULL; at++) {
         if (*at != cover && (*at)->admitted && !(sends && keeps_backend(*at, cover)) &&
             !spec_paths_are_disjoint(old->spec, message_of(*at)->spec, settings)) {
@@ -768,13 +772,22 @@ static void add_source_routes(void *state)
 
 struct exposure_list exposures_find(struct host_scan *scan)
 {
-    static const impact_step steps[] = {collect_backends,   collect_grants,
-                                        collect_sources,    collect_ports,
-                                        collect_exposures,  collect_grants,
-                                        add_exposed_routes, add_written_routes,
-                                        add_source_routes,  NULL};
+    static const impact_step steps[] = {collect_backends,
+                                        collect_grants,
+                                        collect_sources,
+                                        collect_ports,
+                                        collect_exposures,
+                                        collect_grants,
+                                        NULL};
     (void)cursor_run(scan->after->cursor, steps, &scan->step, scan);
     return scan->found;
+}
+
+void exposures_add_routes(struct host_scan *scan)
+{
+    static const impact_step steps[] = {add_exposed_routes, add_written_routes, add_source_routes,
+                                        NULL};
+    (void)cursor_run(scan->after->cursor, steps, &scan->adding_step, scan);
 }
 
 struct host_scan *exposures_new(struct preview *before, struct preview *after,
@@ -795,7 +808,6 @@ struct host_scan *exposures_new(struct preview *before, struct preview *after,
 void exposures_free(struct host_scan *scan)
 {
     HASH_FREE_ALL(scan->backends, mem_free);
-    indexed_hosts_free(scan->indexed);
     json_decref(scan->guarded);
     json_decref(scan->succeeded);
     json_decref(scan->uncovered);

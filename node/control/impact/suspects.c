@@ -50,7 +50,6 @@ struct suspect_search {
     json_t *hosts;                   /* whose routes are added */
     char backend[OBJECT_ID_MAX + 1]; /* of the previous Endpoint */
     json_t *scans;                   /* see rivalry_in_table */
-    struct indexed_host *indexed;
     const struct admin_change **rivals;
     size_t rival_count;
 
@@ -199,7 +198,7 @@ static bool may_hurt_host(struct suspect_search *search, const Skein__Route *rou
     }
     bool meets = false;
     const struct route **near =
-        host_overlapping_routes(&search->indexed, host, spec, settings_spec_of(after->live));
+        host_overlapping_routes(&search->after->indexed, host, spec, settings_spec_of(after->live));
     for (size_t i = 0; near[i] != NULL; i++) {
         const struct route *at = near[i];
         const Skein__RouteSpec *old = route_spec(route_object(at));
@@ -344,9 +343,7 @@ static void add_neighbours(struct preview *after, const char *id, json_t *seen)
             continue;
         }
         (void)json_object_setn_new_nocheck(seen, host->name, host->hh.keylen, json_true());
-        for (const struct route *other = host->routes; other != NULL; other = other->next) {
-            (void)preview_add(after, route_object(other)->kind, other->id);
-        }
+        preview_add_host(after, host);
     }
 }
 
@@ -790,7 +787,6 @@ struct suspect_search *suspects_new(struct preview *before, struct preview *afte
 void suspects_free(struct suspect_search *search)
 {
     json_decref(search->hosts);
-    indexed_hosts_free(search->indexed);
     json_decref(search->scans);
     mem_free((void *)search->rivals);
     json_decref(search->losses.backends);
