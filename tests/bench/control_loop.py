@@ -19,6 +19,7 @@ import functools
 import itertools
 import os
 import re
+import statistics
 import sys
 import tempfile
 import time
@@ -118,6 +119,21 @@ class Bench:
 
     def delete(self, item: Object) -> None:
         self.write(f"Delete the {item['kind']}", item, query="&delete=true")
+
+    def add_and_delete(self, item: Object) -> None:
+        body = documents(item)
+        latencies: dict[str, list[float]] = {"": [], "&delete=true": []}
+
+        def repeat() -> None:
+            for _, (query, values) in itertools.product(range(20), latencies.items()):
+                time.sleep(0.05)
+                began = time.monotonic()
+                self.send(body, query)
+                values.append((time.monotonic() - began) * 1000)
+
+        self.measure("Add and delete it 20 times", repeat)
+        for name, values in zip(("add", "deletion"), latencies.values()):
+            print(f"| One {name} | median {statistics.median(values):.0f}, worst {max(values):.0f} | | | | |")
 
     def shared(self) -> None:
         self.write("Edit the Backend of all routes", backend("common", "127.0.0.2:9"))
@@ -221,6 +237,7 @@ class Bench:
             self.write(f"Create {count} routes on one host: {case}", *routes)
             self.write("Add one", extra)
             self.delete(extra)
+            self.add_and_delete(extra)
             self.write("Edit them", *({**one, "spec": {**one["spec"], "accessLog": False}} for one in routes))
             self.write_beside_others("Move them", *({**one, "spec": {**one["spec"], "path": f"/q{i}"}}
                                                     for i, one in enumerate(routes)))

@@ -168,7 +168,12 @@ static struct claim_ages ages_of(const struct routing *routing, const struct obj
 
 struct claim_ages route_claim_ages(const struct routing *routing, const struct route *route)
 {
-    return ages_of(routing, route_object(route), route_extra(route)->host_number);
+    const struct object *object = route_object(route);
+    size_t number = route_extra(route)->host_number;
+    if (route_extra(route)->refusal == NULL && route_spec(object)->host != NULL) {
+        return claims_of_host(object, number); /* validation has accepted its hosts */
+    }
+    return ages_of(routing, object, number);
 }
 
 static bool is_selected(const struct routing *routing, const struct object *route)

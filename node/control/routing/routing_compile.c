@@ -385,8 +385,8 @@ static const struct proxy_policy *route_policy(const struct route *route,
     return policy;
 }
 
-struct proxy_rule route_selector_rule(const struct routing *routing, const struct route *route,
-                                      struct compile_store *store)
+static struct proxy_rule selector_rule(const struct routing *routing, const struct route *route,
+                                       uint64_t crash_subject, struct compile_store *store)
 {
     const Skein__RouteSpec *spec = route_spec(route_object(route));
     struct proxy_match *match = compile_match(spec, store);
@@ -394,7 +394,7 @@ struct proxy_rule route_selector_rule(const struct routing *routing, const struc
         match->claim_hlc = route_claim_ages(routing, route).hlc[CLAIM_ON_PATH];
     }
     struct proxy_rule rule = {.route = route->id,
-                              .crash_subject = object_crash_subject(route_object(route)),
+                              .crash_subject = crash_subject,
                               .path = spec->path != NULL ? spec->path : "/",
                               .path_type = compile_path_type(spec),
                               .match = match};
@@ -402,6 +402,12 @@ struct proxy_rule route_selector_rule(const struct routing *routing, const struc
         compile_widen_rule(spec, route->extent, &rule, store);
     }
     return rule;
+}
+
+struct proxy_rule route_selector_rule(const struct routing *routing, const struct route *route,
+                                      struct compile_store *store)
+{
+    return selector_rule(routing, route, object_crash_subject(route_object(route)), store);
 }
 
 struct regex *route_precompile(const struct route *route)
@@ -437,7 +443,8 @@ static void compile_rule(const struct routing *routing, const struct route *rout
                          enum proxy_exposure exposure, struct proxy_rule *ret_rule,
                          struct proxy_target *targets, struct compile_store *store)
 {
-    CRASH_SCOPE(object_crash_subject(route_object(route)));
+    const uint64_t crash_subject = object_crash_subject(route_object(route));
+    CRASH_SCOPE(crash_subject);
     const Skein__RouteSpec *spec = route_spec(route_object(route));
     if (route->is_withheld) {
         *ret_rule = withheld_rule(routing, route, store);
@@ -457,7 +464,7 @@ static void compile_rule(const struct routing *routing, const struct route *rout
                           : compile_weight(spec->to[i]->has_weight, spec->to[i]->weight),
         };
     }
-    const struct proxy_rule selector = route_selector_rule(routing, route, store);
+    const struct proxy_rule selector = selector_rule(routing, route, crash_subject, store);
     *ret_rule = (struct proxy_rule){
         .route = route->id,
         .crash_subject = selector.crash_subject,
