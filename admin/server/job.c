@@ -28,7 +28,8 @@ static void on_ran(uv_work_t *work, int status)
 static void consider_next(struct jobs *jobs)
 {
     struct job *job = jobs->waiting;
-    if (job == NULL || jobs->running != NULL || (jobs->turned != NULL && !job->ends)) {
+    if (job == NULL || jobs->running != NULL ||
+        (jobs->turned != NULL && !job->ends && !job->is_light)) {
         return;
     }
     DL_DELETE(jobs->waiting, job);

@@ -4,7 +4,7 @@
  *
  * The pool is left to others: one job is there at a time. So that of all that large requests become
  * in memory little exists at once, one that begins something waits until no parts are left to do,
- * and one that ends something comes first.
+ * and one that ends something comes first. A light one does not wait for those parts.
  *
  * Thread: the loop's, but for run.
  */
@@ -21,6 +21,7 @@ struct job {
     void *arg;
     struct share *share; /* of the namespace that it works for, or NULL */
     bool ends;           /* what was begun before */
+    bool is_light;       /* it needs little memory */
 
     /* private */
     struct job *prev, *next;

@@ -29,6 +29,7 @@ enum {
     LARGE_CHANGES = 256,           /* see takes_separate_turns */
     PAUSE_TURNS = 4,               /* a preview or staging pauses after so many times turn_ns */
     SMALL_BYTES = 16 * 1024,       /* of a body that is read here: some milliseconds */
+    LIGHT_BYTES = 128 * 1024,      /* of one that is read while other writes are in progress */
 };
 
 static void read_body(void *arg);
@@ -68,6 +69,9 @@ static void run_aside(struct write *write, void (*run)(void *arg), void (*done)(
 {
     write->job = (struct job){.run = run, .done = done, .arg = write, .ends = run != read_body};
     write->job.share = write->call->share;
+    const struct buf *body = &write->call->body;
+    write->job.is_light =
+        body->len <= LIGHT_BYTES && !manifest_may_have_anchors(body->data, body->len);
     if (is_large(write) || write->requests.pruned >= LARGE_CHANGES) {
         job_pool(&write->call->admin->jobs, &write->job);
         return;
@@ -731,8 +735,14 @@ static void run_reserved(struct write *write, void (*done)(void *arg))
 
 static void on_waiting_turn(void *arg)
 {
-    if (!is_over(arg)) {
-        run_reserved(arg, on_begin_turn);
+    struct write *write = arg;
+    if (is_over(write)) {
+        return;
+    }
+    if (write->reservation.awaits_disk && !must_await_others(write)) {
+        begin_plan(write); /* it may not need the reservation any more */
+    } else {
+        run_reserved(write, on_begin_turn);
     }
 }
 
@@ -978,10 +988,10 @@ static void begin_plan(struct write *write)
     count_overtaken(write);
     write->revision = view->ops->revision(view->ctx);
     write->reservation.must_yield = write->reservation.awaits_disk = false;
-    json_decref(write->named); /* before_plan may change the requests */
-    write->named = NULL;
     int rc = write->before_plan != NULL ? write->before_plan(write, &write->problem, &write->err)
                                         : RC_OK;
+    json_decref(write->named); /* the requests may have changed */
+    write->named = NULL;
     if (rc == RC_AGAIN && write->checked[0] + write->checked[1] > 0) {
         run_reserved(write, on_begin_turn);
         return;

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import json
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
@@ -89,14 +90,14 @@ def ordered_list(node):
 
 
 def long_list(node):
-    """It does not fit a datagram, and leaves the Backend none of its endpoints."""
-    call(node, "PUT", f"{BACKENDS}/unused", backend("unused", *(address() for _ in range(20))))
+    """It is parsed in the thread pool, does not fit a datagram, and leaves the Backend none of its endpoints."""
+    call(node, "PUT", f"{BACKENDS}/unused", json.dumps(backend("unused", *(address() for _ in range(20)))) + " " * 20000)
 
 
 @pytest.mark.parametrize("change, receiver, query", [
-    (endpoint_routes, 0, "?strict=true"), (ordered_list, 0, ""), (endpoint_routes, 1, ""), (long_list, 1, ""),
+    (endpoint_routes, 0, "?strict=true"), (ordered_list, 0, ""), (long_list, 0, ""), (long_list, 1, ""),
     *(pytest.param(*case, marks=pytest.mark.long) for case in (
-        (ordered_list, 1, "?strict=true"), (long_list, 0, ""), (endpoint_routes, 0, "?dryRun=true")))])
+        (ordered_list, 1, "?strict=true"), (endpoint_routes, 1, ""), (endpoint_routes, 0, "?dryRun=true")))])
 def test_an_independent_change_leaves_the_large_write_its_work(pair, change, receiver, query):
     change(pair[receiver])
     pair.wait_in_step()
