@@ -1,6 +1,7 @@
 """Changes of endpoints go before a large write that is not committed yet, and its results still hold."""
 
 import contextlib
+import http.client
 import itertools
 import json
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +11,7 @@ import pytest
 
 from support.api import backend, documents, route
 from support.cluster import Cluster
+from support.disk import Disk
 from support.size import sized
 from support.wait import SLOW, until
 
@@ -63,6 +65,13 @@ def repeating(action):
         task.result()
 
 
+def repeat_until(attempt):
+    """An attempt may miss the moment at which the writes meet. Unlike in until(), an error ends the test."""
+    result = next(filter(None, (attempt() for _ in range(100))), None)
+    assert result, "the writes never met"
+    return result
+
+
 def apply_beside(node, action, objects, query=""):
     """Returns how many changes the apply has let through, and how often it has begun again."""
     before = [node.api.metric(name) for name in COUNTERS]
@@ -108,7 +117,7 @@ def test_an_independent_change_leaves_the_large_write_its_work(pair, change, rec
         pair.wait_in_step()
         return overtaken > 0 and restarts == 0 and objects
 
-    path = until(is_overtaken, "a change goes first", 60)[-1]["spec"]["path"]
+    path = repeat_until(is_overtaken)[-1]["spec"]["path"]
     assert endpoints_of(pair[0], "web") == endpoints_of(pair[1], "web")
     for node in pair if "dryRun" not in query else ():
         assert node.api.get("routes", f"r{COUNT - 1}")["spec"]["path"] == path
@@ -141,23 +150,29 @@ def test_the_large_write_removes_the_endpoints_that_went_first(pair, prunes):
         assert not endpoints_of(node, name) & {endpoint for endpoint, _ in added[:later]}
         return restarts > 0
 
-    until(has_yielded, "the large write begins again", 60)
+    repeat_until(has_yielded)
 
 
-def test_strict_mode_sees_the_loss_of_the_last_endpoint(pair):
-    """Each of the two writes is harmless alone. The removal is sent once the large write has paused."""
-    node, name = pair[0], f"spare{next(NUMBERS)}"
-    node.api.apply(documents(backend(name, STEADY), backend("unused", STEADY)))
-
-    def slices():
-        text = call(node, "GET", "/metrics").text
-        return int(text.split("\nskein_admin_slices_total ")[1].split()[0])
-
-    before = slices()
-    call(node, "POST", "/v1/apply?dryRun=true", documents(*sites(name)))
-    needed = slices() - before
-    with ThreadPoolExecutor() as pool:
-        large = pool.submit(node.api.call, "POST", "/v1/apply?strict=true", documents(*sites(name)), timeout=60 * SLOW)
-        until(lambda: large.done() or slices() >= before + 1.5 * needed, "the write is under way", 60, pause=0.002)
-        removal = node.api.call("DELETE", f"{ENDPOINTS}/{name}/{STEADY}?strict=true", timeout=60 * SLOW)
-        assert sorted([large.result().status, removal.status]) == [200, 409]
+@pytest.mark.parametrize("others, status, restarts", [([], 409, 1), (["192.0.2.3:80"], 200, 0)])
+def test_a_prediction_is_repeated_only_if_the_backend_has_no_steady_endpoint(make_cluster, others, status, restarts):
+    """A strict write has the reservation while it waits for the disk. Meanwhile, its new Backend loses an endpoint."""
+    cluster = make_cluster(2, workers=1)
+    node, peer, disk = cluster[0], cluster[1], Disk(cluster[0])
+    node.start(env=disk.env).wait_ready()
+    cluster.restart(peer)
+    cluster.wait_ready()
+    node.api.apply(documents(backend("old", STEADY), backend("new", STEADY, *others), route("a", "a.test", "old")))
+    with contextlib.ExitStack() as stack:
+        stack.callback(disk.works)
+        disk.does("stall")
+        for query, item in (("", backend("pending", STEADY)), ("?strict=true", route("a", "a.test", "new"))):
+            connection = stack.enter_context(contextlib.closing(
+                http.client.HTTPConnection("127.0.0.1", node.admin_port, timeout=60 * SLOW)))
+            connection.request("POST", f"/v1/apply{query}", documents(item))
+            for _ in range(2):  # the node has read the write when it has responded to two later requests
+                node.api.cluster()
+        call(peer, "DELETE", f"{ENDPOINTS}/new/{STEADY}")
+        until(lambda: STEADY not in endpoints_of(node, "new"), "the removal goes first")
+        assert node.api.metric(COUNTERS[1]) == restarts
+        disk.works()
+        assert connection.getresponse().status == status

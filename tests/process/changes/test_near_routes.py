@@ -78,6 +78,16 @@ def test_the_warnings_are_those_of_the_whole_host(make_cluster, seed):
     assert comparison.has_narrowed
 
 
+def test_a_change_of_the_tls_policy_counts_the_distant_routes(make_cluster):
+    node = make_cluster(1, workers=1).start()[0]
+    routes = [route(f"r{i}", HOST, "web", path=f"/{i}/x", tls={**EDGE, "profile": "Modern"}) for i in range(70)]
+    node.api.apply(documents(backend("web", "192.0.2.1:80"), routes[0]))
+    node.api.apply(documents(*routes))
+    routes[0]["spec"]["tls"]["profile"] = "Intermediate"
+    _, warnings = Comparison(node).send(routes[:1], "")
+    assert any("traffic stops for 69 routes" in warning["message"] for warning in warnings), warnings
+
+
 def test_a_host_whose_routes_stay_decoded_follows_every_change(make_cluster):
     """From 1,000 routes on, the index points to the decoded Routes of a host."""
     node = make_cluster(1, workers=1).start()[0]
