@@ -143,8 +143,9 @@ def test_the_large_write_removes_the_endpoints_that_went_first(pair, prunes):
             added.append((endpoint, response.json()["revision"]))
 
         add()
+        # Only a strict write also sees the changes that still wait for the disk at its commit.
         _, restarts = apply_beside(node, add, [own if prunes else backend(name, STEADY), *sites()],
-                                   f"?prune=true&selector=app={name}" if prunes else "")
+                                   "?strict=true" + (f"&prune=true&selector=app={name}" if prunes else ""))
         # The revision counts rows, so it jumps where the large write is.
         later = next(i for i in range(1, len(added)) if added[i][1] - added[i - 1][1] >= COUNT)
         assert not endpoints_of(node, name) & {endpoint for endpoint, _ in added[:later]}
