@@ -23,7 +23,7 @@ ROLES = ("writer", "peer")
 class Removals:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster, self.leaving, self.staying = cluster, Origin("leaving"), Origin("staying")
-        self.delays_ms: dict[tuple[int, int], list[float]] = {}  # by the node that got the removal, and the observed one
+        self.delays_ms: dict[tuple[int, int], list[float]] = {}  # by the receiving and the observed node
         cluster[0].api.apply(documents(*(item for i in range(COUNT) for item in (
             backend(f"gone{i}", self.leaving.address, self.staying.address, balance="First"),
             route(f"gone{i}", f"gone{i}.test", f"gone{i}")))))

@@ -100,7 +100,8 @@ def ordered_list(node):
 
 def long_list(node):
     """It is parsed in the thread pool, does not fit a datagram, and leaves the Backend none of its endpoints."""
-    call(node, "PUT", f"{BACKENDS}/unused", json.dumps(backend("unused", *(address() for _ in range(20)))) + " " * 20000)
+    body = json.dumps(backend("unused", *(address() for _ in range(20))))
+    call(node, "PUT", f"{BACKENDS}/unused", body + " " * 20000)
 
 
 @pytest.mark.parametrize("change, receiver, query", [
