@@ -7,6 +7,7 @@ packages_build=(gcc libc6-dev cmake ninja-build pkg-config protobuf-c-compiler l
     libuv1-dev libssl-dev libnghttp2-dev libsqlite3-dev libjansson-dev libyaml-dev libcurl4-openssl-dev uthash-dev
     libsystemd-dev libc-ares-dev libmnl-dev libnftnl-dev zlib1g-dev libbrotli-dev libzstd-dev libpcre2-dev
     libaprutil1-dev libseccomp-dev libldns-dev libjs-chart.js)
+packages_build+=(libisal-dev) # only for faster gzip
 packages_build+=(libngtcp2-dev libnghttp3-dev) # only for HTTP/3
 packages_demo=("${packages_build[@]}" nginx curl procps)
 packages_build+=(g++ libjemalloc-dev libmodsecurity-dev modsecurity-crs) # only for skein-waf

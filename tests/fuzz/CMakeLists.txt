@@ -3,7 +3,7 @@
 # With SKEIN_FUZZ (clang, preset fuzz) each is a libFuzzer program. In all other builds replay.c runs the
 # stored inputs of corpus/<what> through it as an ordinary test, so that what was found once stays found.
 
-# Four further units, which README.md describes. Only libFuzzer calls the mutations.
+# Five further units, which README.md describes. Only libFuzzer calls the mutations.
 add_library(fuzz_node STATIC support/live_node.c support/oidc_client.c support/quic_peer.c support/sandbox.c
   support/traffic.c)
 target_link_libraries(fuzz_node PUBLIC node_app)
@@ -22,6 +22,9 @@ if(SKEIN_FUZZ)
   target_compile_options(fuzz_scenario_parts PRIVATE -fno-sanitize=fuzzer-no-link)
   target_compile_options(fuzz_mutate_objects PRIVATE -fno-sanitize=fuzzer-no-link)
 endif()
+
+add_library(fuzz_inflate INTERFACE)
+target_link_libraries(fuzz_inflate INTERFACE PkgConfig::zlib)
 
 add_library(fuzz_replay OBJECT replay.c)
 target_link_libraries(fuzz_replay PRIVATE skein_flags)
@@ -64,3 +67,14 @@ foreach(file ${fuzz_targets})
   add_dependencies(small_tests ${name})
   set_tests_properties(${name} PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77)
 endforeach()
+
+# The fallback for gzip is tested also in a build that has ISA-L.
+if(NOT SKEIN_FUZZ)
+  add_executable(gzip_with_zlib fuzz_gzip.c ${CMAKE_SOURCE_DIR}/node/proxy/filter/gzip_zlib.c
+    $<TARGET_OBJECTS:fuzz_replay>)
+  set_target_properties(gzip_with_zlib PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/unit)
+  target_link_libraries(gzip_with_zlib PRIVATE node_base proto fuzz_inflate)
+  skein_link_cold(gzip_with_zlib)
+  add_dependencies(small_tests gzip_with_zlib)
+  add_test(NAME fuzz_gzip_with_zlib COMMAND gzip_with_zlib ${CMAKE_CURRENT_SOURCE_DIR}/corpus/gzip)
+endif()

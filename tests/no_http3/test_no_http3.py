@@ -1,4 +1,7 @@
-"""Nodes of the preset no-http3, whose Settings ask for HTTP/3. Set SKEIN_BIN to build/no-http3."""
+"""Nodes of the preset no-http3, whose Settings ask for HTTP/3. Set SKEIN_BIN to build/no-http3.
+
+The preset also leaves out ISA-L.
+"""
 
 import socket
 import subprocess
@@ -22,7 +25,8 @@ def fixture_site(tmp_path_factory):
         site.start().apply(
             {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": {"http3": True}}},
             x509.issue(HOST, x509.issue("ca")).document(), backend("web", origin.address),
-            route("shop", HOST, "web", tls={"termination": "Edge"}))
+            route("shop", HOST, "web", tls={"termination": "Edge"},
+                  compression={"minBytes": 1, "mimeTypes": ["*"]}))
         yield site
 
 
@@ -39,6 +43,15 @@ def test_https_is_served_without_an_offer_of_http3(site, version):
              f"https://{HOST}:{node.https_port}/"], text=True)
         assert response.startswith(f"HTTP/{version} 200") and response.endswith("web\n")
         assert "alt-svc" not in response.lower()
+
+
+def test_gzip_works_without_isal(site):
+    assert "libisal" not in subprocess.check_output(["ldd", f"{BIN}/skeind"], text=True)
+    for node in site:
+        response = subprocess.check_output(
+            ["curl", "-sSik", "--noproxy", "*", "--compressed", "-H", "Accept-Encoding: gzip", "--resolve",
+             f"{HOST}:{node.https_port}:127.0.0.1", f"https://{HOST}:{node.https_port}/"], text=True)
+        assert "content-encoding: gzip" in response.lower() and response.endswith("web\n")
 
 
 def test_no_quic_port_is_opened(site):

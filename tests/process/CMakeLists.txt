@@ -9,6 +9,7 @@ foreach(name disk_faults forbidden_calls library_faults nss_fixed)
   set_target_properties(${name} PROPERTIES PREFIX ""
     LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/unit)
 endforeach()
+target_link_libraries(library_faults PRIVATE PkgConfig::zlib)
 
 # Converts a packed object to the stored form of a later version, for test_lockout.py.
 add_executable(lock_out ../support/lock_out.c)

@@ -91,7 +91,7 @@ LIBRARY_HEADERS = {
     r"modsecurity/.*": {"node/waf"},
     r"openssl/.*": {"node/auth", "node/tls", "gossip/net", "node/control", "node/app"},
     r"nghttp2/.*": {"node/health", "node/http", "node/proxy"},
-    r"zlib\.h|brotli/.*": {"node/proxy"},
+    r"zlib\.h|isa-l/.*|brotli/.*": {"node/proxy"},
     r"zstd\.h": {"node/base", "node/proxy", "node/control"},
     r"apr_.*": {"node/auth"},
     r"pcre2\.h": {"node/base"},

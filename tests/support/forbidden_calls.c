@@ -173,6 +173,13 @@ int deflate(z_streamp strm, int flush)
     return REAL(deflate)(strm, flush);
 }
 
+int isal_deflate(void *stream);
+int isal_deflate(void *stream)
+{
+    try_once();
+    return REAL(isal_deflate)(stream);
+}
+
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 int setitimer(__itimer_which_t which, const struct itimerval *value, struct itimerval *old)
 {

@@ -28,6 +28,9 @@
 #include <string.h>
 #include <unistd.h>
 #include <zlib.h>
+#if __has_include(<isa-l/igzip_lib.h>)
+#include <isa-l/igzip_lib.h>
+#endif
 
 /* The next definition of a function, which is the library's own. */
 #define REAL(name) (__extension__(__typeof__(&(name))) dlsym(RTLD_NEXT, #name))
@@ -55,7 +58,7 @@ static void crash_on_marker(const void *bytes, size_t len)
         abort_in_openssl();
     }
     if (memmem(bytes, len, "FATAL-segv", 10) != NULL) {
-        (void)REAL(adler32)(0, (const Bytef *)8, 1);
+        (void)adler32(0, (const Bytef *)8, 1);
     }
     if (memmem(bytes, len, "FATAL-stack", 11) != NULL) {
         (void)overflow_stack("x");
@@ -123,6 +126,16 @@ int deflate(z_streamp strm, int flush)
     }
     return REAL(deflate)(strm, flush);
 }
+
+#ifdef ISAL_DEF_MAX_HIST_BITS
+int isal_deflate(struct isal_zstream *stream)
+{
+    if (stream->avail_in != 0) {
+        crash_on_marker(stream->next_in, stream->avail_in);
+    }
+    return REAL(isal_deflate)(stream);
+}
+#endif
 
 int pcre2_match(const pcre2_code *code, PCRE2_SPTR subject, PCRE2_SIZE length, PCRE2_SIZE offset,
                 uint32_t options, pcre2_match_data *data, pcre2_match_context *context)

@@ -11,6 +11,7 @@
 #include "node/proxy/cache/cache_request.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/filter_table.h"
+#include "node/proxy/filter/gzip.h"
 
 #include <fnmatch.h>
 #include <string.h>
@@ -109,19 +110,15 @@ enum proxy_coding accept_encoding_choose(const char *value, size_t len,
     return weight_of(list, PROXY_IDENTITY) > best_weight ? PROXY_IDENTITY : best;
 }
 
-/* ---- Adapters for zlib, libbrotlienc and libzstd ---- */
+/* ---- Adapters for gzip.h, libbrotlienc and libzstd ---- */
 
-#define ZLIB_CONST
 #include <brotli/encode.h>
-#include <zlib.h>
 #include <zstd.h>
 
 enum {
     OUTPUT_BYTES = 16384,
     WINDOW_BITS_MIN = 12,
     WINDOW_BITS_MAX = 17,
-    GZIP_WRAPPER = 16, /* added to the window bits */
-    LEVEL_GZIP = 4,
     LEVEL_BROTLI = 3,
     LEVEL_ZSTD = 2,
     ZSTD_MATCH_MIN = 5, /* text shrinks more than with the level's own 6, at the same speed */
@@ -133,7 +130,7 @@ struct encoder {
     encoder_sink *sink;
     void *ctx;
     union {
-        z_stream gzip;
+        struct gzip_stream *gzip;
         BrotliEncoderState *brotli;
         ZSTD_CCtx *zstd;
     };
@@ -150,34 +147,19 @@ static void emit(const struct encoder *encoder, const uint8_t *bytes, size_t len
 
 static bool gzip_open(struct encoder *encoder, int window_bits)
 {
-    int bits = MIN(window_bits, MAX_WBITS);
-    int memory_level = bits - 7; /* one hash slot per byte of the window */
-    return deflateInit2(&encoder->gzip, LEVEL_GZIP, Z_DEFLATED, bits + GZIP_WRAPPER, memory_level,
-                        Z_DEFAULT_STRATEGY) == Z_OK;
+    encoder->gzip = gzip_stream_new(window_bits, encoder->sink, encoder->ctx);
+    return encoder->gzip != NULL;
 }
 
 static bool gzip_write(struct encoder *encoder, const uint8_t *bytes, size_t len,
                        enum encoder_mode mode)
 {
-    static const int modes[] = {Z_NO_FLUSH, Z_SYNC_FLUSH, Z_FINISH};
-    uint8_t out[OUTPUT_BYTES];
-    z_stream *stream = &encoder->gzip;
-    stream->next_in = bytes;
-    stream->avail_in = (uInt)len;
-    int rc = Z_OK;
-    do {
-        stream->next_out = out;
-        stream->avail_out = sizeof(out);
-        rc = deflate(stream, modes[mode]);
-        emit(encoder, out, sizeof(out) - stream->avail_out);
-    } while (stream->avail_out == 0);
-    stream->next_out = NULL;
-    return rc != Z_STREAM_ERROR;
+    return gzip_stream_write(encoder->gzip, bytes, len, mode);
 }
 
 static void gzip_close(struct encoder *encoder)
 {
-    (void)deflateEnd(&encoder->gzip); /* it reports an unfinished stream, and frees it anyway */
+    gzip_stream_free(encoder->gzip);
 }
 
 /* ---- Brotli ---- */
