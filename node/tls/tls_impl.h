@@ -38,6 +38,7 @@ struct tls_session {
     bool acme;             /* server: selects acme-tls/1 */
     bool pauses;           /* server: see tls_accept */
     bool paused;           /* server: the certificate callback has stopped the handshake */
+    bool cert_attached;    /* server: the certificate callback has given cert to OpenSSL */
     bool hides_peer;       /* server: the current policy asks for no certificate */
     uint8_t lacked;        /* client: the tls_allowance bits that the server would have needed */
     uint8_t handshakes;    /* client: completed since the last write */

@@ -1,13 +1,14 @@
 /*
  * A thread's OpenSSL: its library context, and what is built in it at first use. Contexts stand for
  * a policy or a target, found by digest (tls_make.c makes them); certificates are parsed once and
- * attached to each connection, so their number does not multiply that of the contexts. Both are
+ * attached to each full handshake, so their number does not multiply that of the contexts. Both are
  * kept in the order of their last use, within bounds.
  */
 #include "node/tls/tls_lib.h"
 
 #include "node/base/check.h"
 #include "node/base/hashtable.h"
+#include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/tls/tls_err.h"
 #include "node/tls/tls_host.h"
@@ -134,15 +135,25 @@ struct tls_item *tls_lib_cert(struct tls_lib *lib, const struct tls_cert *cert)
 
 /* ---- connections ---- */
 
-static bool attach_cert(SSL *ssl, const struct tls_item *cert)
+bool tls_lib_attach_cert(SSL *ssl)
 {
-    for (size_t i = 0; i < cert->pair_count; i++) {
+    static _Thread_local struct log_limit limit;
+    const struct tls_session *own = SSL_get_app_data(ssl);
+    const struct tls_item *cert = tls_lib_cert(own->lib, own->cert);
+    bool good = cert != NULL;
+    for (size_t i = 0; good && i < cert->pair_count; i++) {
         const struct tls_parsed *pair = &cert->pairs[i];
-        if (SSL_use_cert_and_key(ssl, pair->leaf, pair->key, pair->chain, 1) != 1) {
-            return false;
-        }
+        good = SSL_use_cert_and_key(ssl, pair->leaf, pair->key, pair->chain, 1) == 1;
     }
-    return true;
+    uint32_t suppressed;
+    if (!good && log_limit_pass(&limit, 1, &suppressed)) {
+        struct err_info err = {0};
+        (void)tls_err_take(&err, RC_INVALID, "the certificate cannot be used");
+        log_error("a TLS client cannot be served", "fingerprint=%s reason=\"%s\"",
+                  own->cert->info.fingerprint, err.text);
+    }
+    tls_err_clear(); /* a queued error would fail the handshake at its next read */
+    return good;
 }
 
 SSL_CTX *tls_lib_server(struct tls_lib *lib, const struct tls_policy *policy, bool is_quic)
@@ -170,11 +181,9 @@ int tls_lib_accept(struct tls_lib *lib, const struct tls_accept *accept, struct 
     if (ctx == NULL) {
         return tls_err_take(err, RC_INVALID, "the policy cannot be used");
     }
-    const struct tls_item *cert = tls_lib_cert(lib, accept->cert);
-    SSL *ssl = cert != NULL ? SSL_new(ctx) : NULL;
-    if (ssl == NULL || !attach_cert(ssl, cert)) {
-        SSL_free(ssl);
-        return tls_err_take(err, RC_INVALID, "the certificate cannot be used");
+    SSL *ssl = SSL_new(ctx);
+    if (ssl == NULL) {
+        return tls_err_take(err, RC_NO_MEMORY, "no memory for a TLS connection");
     }
     const struct ticket_ring *ring = accept->domain != NULL && lib->config.tickets != NULL
                                          ? lib->config.tickets(lib->config.arg)

@@ -56,7 +56,8 @@ struct tls_accept {
 /*
  * A server's connection; the ClientHello is fed as any bytes. One ticket goes out with the first
  * bytes that are written after the handshake, or by tls_engine_ticket.
- * cipher as in tls_engine_new. RC_NO_MEMORY; RC_INVALID: the certificate cannot be used here.
+ * cipher as in tls_engine_new. RC_NO_MEMORY; RC_INVALID: the policy cannot be used here.
+ * A certificate that cannot be used fails a full handshake with TLS_FAILURE_INTERNAL.
  */
 MUST_CHECK int tls_lib_accept(struct tls_lib *lib, const struct tls_accept *accept,
                               struct buf *cipher, struct tls_engine **ret_eng,

@@ -70,6 +70,9 @@ struct tls_lib {
  */
 struct tls_item *tls_lib_cert(struct tls_lib *lib, const struct tls_cert *cert);
 
+/* Gives a server's connection its certificate, on the library's thread. Logs a failure. */
+bool tls_lib_attach_cert(SSL *ssl);
+
 /* The context of a policy; NULL: OpenSSL refuses it. Valid until the next call. */
 SSL_CTX *tls_lib_server(struct tls_lib *lib, const struct tls_policy *policy, bool is_quic);
 

@@ -229,13 +229,17 @@ static int on_alpn(SSL *ssl, const unsigned char **out, unsigned char *out_len,
     return SSL_TLSEXT_ERR_OK;
 }
 
-/* OpenSSL calls this for a full handshake only, after it has looked at the ticket. The callbacks
- * that follow until the flight is written may run on another thread, so they must not use the
- * tls_lib's caches. */
+/* OpenSSL calls this for a full handshake only, after it has looked at the ticket. The first
+ * call is on the library's thread. The callbacks that follow until the flight is written, including
+ * this one, may run on another thread, so they must not use the tls_lib's caches. */
 static int on_certificate(SSL *ssl, void *arg)
 {
     (void)arg;
     struct tls_session *own = SSL_get_app_data(ssl);
+    if (!own->cert_attached && !tls_lib_attach_cert(ssl)) {
+        return 0;
+    }
+    own->cert_attached = true;
     own->paused = own->pauses && !own->paused;
     return own->paused ? -1 : 1;
 }

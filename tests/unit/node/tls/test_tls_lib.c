@@ -660,6 +660,44 @@ static void test_tls12_resumes(void **state)
     end(&stage);
 }
 
+static void test_resumption_parses_no_certificate(void **state)
+{
+    (void)state;
+    struct stage stage;
+    begin(&stage);
+    const struct tls_accept accept = plain_accept(&stage);
+    struct tls_target *target = target_of(&stage, "a.test", TLS_VERIFY_FULL, NULL);
+    struct tls_resume resume = {0};
+    assert_false(connect_once(&stage, 0, &accept, target, &resume));
+    assert_true(connect_once(&stage, 1, &accept, target, &resume));
+    tls_resume_clear(&resume);
+    assert_false(connect_12(&stage, 0, &accept, target, &resume));
+    assert_true(connect_12(&stage, 1, &accept, target, &resume));
+    assert_int_equal(stage.nodes[0]->parsed, 1);
+    assert_int_equal(stage.nodes[1]->parsed, 0);
+    tls_resume_clear(&resume);
+    tls_target_unref(target);
+    end(&stage);
+}
+
+static void test_an_unusable_certificate_is_an_internal_failure(void **state)
+{
+    (void)state;
+    struct stage stage;
+    begin(&stage);
+    const struct tls_accept accept = plain_accept(&stage);
+    struct tls_target *target = target_of(&stage, "a.test", TLS_VERIFY_FULL, NULL);
+    stage.cert->pairs[0].key[0] ^= 0xff;
+    struct pair pair;
+    open_pair(&pair, &stage, 0, &accept, target, NULL);
+    settle(&pair);
+    assert_int_equal(tls_engine_failure(pair.server), TLS_FAILURE_INTERNAL);
+    assert_int_equal(tls_engine_peer_alert(pair.client), SSL_AD_INTERNAL_ERROR);
+    close_pair(&pair);
+    tls_target_unref(target);
+    end(&stage);
+}
+
 static void test_caches_are_bounded(void **state)
 {
     (void)state;
@@ -715,6 +753,8 @@ int main(void)
         cmocka_unit_test(test_clients_with_certificates),
         cmocka_unit_test(test_large_data_and_full_buffers),
         cmocka_unit_test(test_tls12_resumes),
+        cmocka_unit_test(test_resumption_parses_no_certificate),
+        cmocka_unit_test(test_an_unusable_certificate_is_an_internal_failure),
         cmocka_unit_test(test_caches_are_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
