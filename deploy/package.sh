@@ -13,7 +13,7 @@ usage() {
     cat >&2 <<END
 usage: deploy/package.sh [--waf | [--tarball] [--rpm] [--cli]] [--suffix +TEXT] [--from DIR] [--output DIR]
   --waf      the Debian package of skein-waf, instead of that of skein
-  --tarball  an archive for any Linux, with its own libraries and an installer
+  --tarball  an archive for any Linux, with its own libraries and an installer; build it on Debian 13
   --rpm      the same as an RPM
   --cli      an archive with skeinctl alone, which needs no installation
   --suffix   append this to the version

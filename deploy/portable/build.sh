@@ -85,3 +85,11 @@ END
 for format in "${@:4}"; do
     "make_$format"
 done
+
+# Last, so that the output of the build does not hide it.
+if [ -d "$tree" ] && ! pkg-config --atleast-version=3.5 openssl; then
+    cat >&2 <<END
+Warning: this build bundles OpenSSL $(pkg-config --modversion openssl), which has no post-quantum key exchange.
+Build on Debian 13 to get OpenSSL 3.5. docs/start/other-linux.md shows how to do that in a container.
+END
+fi

@@ -38,7 +38,7 @@ licence_of() {
     libidn2 | libunistring) echo 'LGPL-3+ or GPL-2+' ;;
     libkeyutils) echo LGPL-2+ ;;
     liblz4) echo BSD-2-clause ;;
-    libuuid) echo BSD-3-clause ;;
+    libldns | libuuid) echo BSD-3-clause ;;
     *) awk '/^Files:/ { files = 1 } files && sub(/^License: */, "") { name = $0; exit }
             END { print name ? name : "see the text" }' "$2" ;;
     esac

@@ -67,12 +67,17 @@ class Release:
 
     def portable(self):
         """Each release can build these packages. test_portable.py examines them."""
-        self.builder.run("cd /src; rm -rf /portable; deploy/package.sh --tarball --rpm --cli --output /portable")
+        self.builder.run("cd /src; rm -rf /portable; deploy/package.sh --tarball --rpm --cli --output /portable "
+                         "2>/portable.log || { cat /portable.log; exit 1; }")
+        warned = "bundles OpenSSL 3.0" in (self.builder.files / "portable.log").read_text()
+        assert warned == (self.name == "bookworm")
         system = self.bare.derive(self.folder / "portable")
         for path in self.builder.files.glob("portable/*.tar.gz"):
             system.copy(path, "/")
             system.run(f"tar -xf {path.name}")
         system.run("skein-*/install.sh; skein-kube --version; skeinctl-*/skeinctl help", offline=True)
+        libraries = next(system.files.glob("skein-*/LIBRARIES.txt")).read_text()
+        assert ("openssl=3.0." in libraries) == warned
 
     def source(self):
         system = self.builder.derive(self.folder / "source")
