@@ -3,7 +3,7 @@
 
     tests/bench/report.py RESULTS.json CHART.svg
 
-prints the results of `run.py --json` as a Markdown table and draws their chart.
+prints the results of `run.py --json` as Markdown tables and draws their chart.
 """
 
 import argparse
@@ -52,17 +52,28 @@ def section(out, title, rows):
                 ["cell", *FIGURES.values(), "target", "result", "errors", "rounds"], rows)
 
 
+def markdown_row(*cells: object) -> str:
+    return "| " + " | ".join(map(str, cells)) + " |"
+
+
 def markdown(cells):
-    yield "| Cell | CPU | Rate | p50 | p99 | 95% interval (rounds) | Floor | Skein: us of CPU; rate; ms of p50, p99 |"
-    yield "| --- " * 8 + "|"
+    """Two tables: the ratios to the best peer, and Skein's own figures."""
+    yield markdown_row("Scenario", "CPU", "Rate", "p50", "p99", "Main figure", "Its 95% interval", "Bare relay")
+    yield markdown_row(*["---"] * 8)
     for name, result in cells.items():
-        ratios = " | ".join(f"{figures.median(result['over_peer'][key]):.2f}" for key in FIGURES)
+        ratios = (f"{figures.median(result['over_peer'][key]):.2f}" for key in FIGURES)
         floor = f"{figures.median(result['floor']):.2f}" if "floor" in result else ""
-        cost, rate, p50, p99 = (figures.median([run[key] for run in result["runs"]["skein"]]) for key in FIGURES)
         low, high = figures.interval(result["over_peer"][result["judged"]])
-        yield (f"| {name}{' (noisy)' if result['noisy'] else ''} | {ratios} | "
-               f"{FIGURES[result['judged']]}: {low:.2f} to {high:.2f} ({len(result['runs']['skein'])}) | {floor} | "
-               f"{cost / 1000:.0f}; {float(f'{rate:.3g}'):,.0f}; {p50 / 1000:.2f}; {p99 / 1000:.2f} |")
+        yield markdown_row(name + (" (noisy)" if result["noisy"] else ""), *ratios, FIGURES[result["judged"]],
+                           f"{low:.2f} to {high:.2f}", floor)
+    yield ""
+    yield markdown_row("Scenario", "CPU, us", "Requests/s", "p50, ms", "p99, ms", "Rounds")
+    yield markdown_row(*["---"] * 6)
+    for name, result in cells.items():
+        runs = result["runs"]["skein"]
+        cost, rate, p50, p99 = (figures.median([run[key] for run in runs]) for key in FIGURES)
+        yield markdown_row(name, f"{cost / 1000:.0f}", f"{float(f'{rate:.3g}'):,.0f}", f"{p50 / 1000:.2f}",
+                           f"{p99 / 1000:.2f}", len(runs))
 
 
 def chart(cells):
