@@ -25,8 +25,7 @@ def fixture_site(tmp_path_factory):
         site.start().apply(
             {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": {"http3": True}}},
             x509.issue(HOST, x509.issue("ca")).document(), backend("web", origin.address),
-            route("shop", HOST, "web", tls={"termination": "Edge"},
-                  compression={"minBytes": 1, "mimeTypes": ["*"]}))
+            route("shop", HOST, "web", tls={"termination": "Edge"}, compression={"minBytes": 1}))
         yield site
 
 
