@@ -143,7 +143,8 @@ def flood(folder, seconds=4):
                 with node.inside():
                     rules = subprocess.check_output(["nft", "list", "ruleset"], text=True)
                 (queries, received), (_, sent) = re.findall(r"packets (\d+) bytes (\d+)", rules)
-                result |= {"queries/s": int(queries) / (seconds + 0.5), "bytes out per byte in": int(sent) / int(received)}
+                result |= {"queries/s": int(queries) / (seconds + 0.5),
+                           "bytes out per byte in": int(sent) / int(received)}
         sink.close()
         return {**result, "suspicions": sum(machine.log().count("suspect") for machine in cluster)}
 

@@ -108,7 +108,8 @@ class Machine(Node):
                    f"link set {name}-{link} master {bridge} up")
         with self.inside():
             ip("link set public up", f"address add {address}/24 dev public",
-               f"address add {self.address6}/64 dev public nodad", f"route add default via {_GATEWAY} dev public onlink")
+               f"address add {self.address6}/64 dev public nodad",
+               f"route add default via {_GATEWAY} dev public onlink")
             if private:
                 ip("link set private up", f"address add {private}/24 dev private")
         self.program = str(Path(self.folder, "run"))
@@ -184,8 +185,8 @@ class Network:
     def _run(self, name, address, config, *command):
         (self.folder / f"{name}.conf").write_text(config)
         with open(self.folder / f"{name}.log", "ab") as log:
-            self._processes[name] = subprocess.Popen([f"/usr/sbin/{name}", "-c", self.folder / f"{name}.conf", *command],
-                                                     stdout=log, stderr=log)
+            self._processes[name] = subprocess.Popen(
+                [f"/usr/sbin/{name}", "-c", self.folder / f"{name}.conf", *command], stdout=log, stderr=log)
         process_logs.watch(self._processes[name], self.folder / f"{name}.log")
         until(lambda: query(address, "example.com", "SOA", tcp=True).answer, f"{name} answers", 30)
 

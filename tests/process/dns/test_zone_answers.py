@@ -85,8 +85,9 @@ def test_the_protocol(cluster, tcp):
     assert values(ask(kind="NS"), "NS") == [f"ns-r{i}.{ZONE}." for i in (1, 2, 3)]
     assert values(ask(f"ns-r2.{ZONE}")) == [cluster[1].address] and len(values(ask(kind="ANY"))) == 3
     assert len({values(query(machine.address, kind="SOA"), "SOA")[0] for machine in cluster}) == 1
-    for name, kind, code in [(ZONE, kind, "NOERROR") for kind in ("AAAA", "CAA", "HTTPS", "MX", "TXT", "DS", "TYPE999")] + [
-            (f"ns-r1.{ZONE}", "SOA", "NOERROR"), (f"none.{ZONE}", "A", "NXDOMAIN"), (f"*.{ZONE}", "A", "NXDOMAIN")]:
+    empty = [(ZONE, kind, "NOERROR") for kind in ("AAAA", "CAA", "HTTPS", "MX", "TXT", "DS", "TYPE999")]
+    for name, kind, code in [*empty, (f"ns-r1.{ZONE}", "SOA", "NOERROR"), (f"none.{ZONE}", "A", "NXDOMAIN"),
+                             (f"*.{ZONE}", "A", "NXDOMAIN")]:
         response = ask(name, kind)
         assert (dns.rcode.to_text(response.rcode()), response.answer) == (code, []), (name, kind)
         assert response.flags & dns.flags.AA and response.authority[0].to_text().startswith(f"{ZONE}. 1 IN SOA")

@@ -135,8 +135,8 @@ def test_a_firewall_between_all_nodes_changes_no_answer(tmp_path):
 def test_a_wildcard_certificate_needs_no_provider(tmp_path):
     with one_site(tmp_path, 2) as (network, cluster):
         apply(cluster, zone())
-        network.delegate(cluster[0], f"*.apps CNAME {ZONE}.", f"_acme-challenge.shop CNAME shop.example.com._acme.{ZONE}.",
-                         "plain A 192.0.2.9")
+        network.delegate(cluster[0], f"*.apps CNAME {ZONE}.", "plain A 192.0.2.9",
+                         f"_acme-challenge.shop CNAME shop.example.com._acme.{ZONE}.")
         with cluster[0].inside():  # only this node reaches the CA, and the other one must serve its records too
             (tmp_path / "ca").mkdir()
             ca = Ca(tmp_path / "ca", network.stack, dns_server=f"{network.resolver}:53")
