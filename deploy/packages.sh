@@ -21,12 +21,12 @@ packages_test+=(llhttp groff-base) # package_llhttp resolves the first
 packages_test+=(python3-jsonschema promtool) # package_promtool resolves the second
 packages_test+=(apache2-utils python3-jwt)
 packages_test+=(libnginx-mod-http-modsecurity)
-packages_test+=(pebble knot knot-dnsutils unbound tinyproxy-bin)
+packages_test+=(pebble knot knot-dnsutils unbound python3-dnspython tinyproxy-bin)
 packages_test+=(pdns-server pdns-backend-sqlite3)
 packages_test+=(python3-protobuf nodejs fail2ban prometheus-alertmanager)
 packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-identity) # the last three for aioquic
 packages_gate=(ccache clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript bird2)
-packages_ci=(npm ansible-core lexicon caddy frr)
+packages_ci=(npm ansible-core lexicon caddy frr bind9 zonemaster-cli)
 packages_ci+=(default-jdk-headless libnss3-tools) # keytool, Java and certutil
 packages_ci+=(apache2-bin busybox docker-registry dpkg-dev libapache2-mod-svn mosquitto prometheus skopeo subversion)
 packages_long=(testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
@@ -166,4 +166,7 @@ packages_install() (
         *" ${service%ncsa} "*) ! command -v systemctl >/dev/null || systemctl disable "${service%2}" || true ;;
         esac
     done
+    if [[ $names = *" bind9 "* ]] && command -v systemctl >/dev/null; then
+        systemctl disable named || true
+    fi
 )
