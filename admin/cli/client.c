@@ -337,7 +337,10 @@ static int perform(struct client *client, struct reception *reception, struct er
                        "TLS handshake with %.200s failed: %s (use http:// for a plaintext port)",
                        client->server, text);
     }
-    return err_set(err, RC_PEER, "%.200s: %s", client->server, text);
+    return err_set(err, RC_PEER, "%.200s: %s%s", client->server, text,
+                   answer->status == 0 && (code == CURLE_GOT_NOTHING || code == CURLE_RECV_ERROR)
+                       ? "; if the request was a write, it may have taken effect"
+                       : "");
 }
 
 static struct curl_slist *add_header(struct curl_slist *list, const char *name, const char *value)

@@ -139,21 +139,28 @@ static inline void admin_slices_reset(struct admin_slices *slices)
     }
 }
 
+enum admin_concern {
+    ADMIN_UNCONCERNED,
+    ADMIN_READS,      /* the write has to be planned again, and then keeps the change */
+    ADMIN_OVERWRITES, /* the write would undo the change, which must therefore follow it */
+};
+
 /* What a write that takes several turns shares with the node; see admin_ops.reserve. */
 struct admin_reservation {
     /* Set by the write: */
     struct admin_slices paused; /* its work for predict or stage */
-    /* Whether the write names or prunes the object. A Backend, its Endpoints and their drains count
-     * as one. `metadata` is that of the object's next version, or NULL. */
-    bool (*concerns)(struct admin_reservation *self, const struct kind *kind, const char *id,
-                     const Skein__Metadata *metadata);
+    /* What a later change of the object, or with is_list of a Backend's whole list, means for the
+     * write. `metadata` is that of the object's next version, or NULL. */
+    enum admin_concern (*concerns)(struct admin_reservation *self, const struct kind *kind,
+                                   const char *id, const Skein__Metadata *metadata, bool is_list);
     bool awaits_disk; /* no local write may overtake it now */
 
     /* Set by the node: */
-    json_t *read_backends; /* see admin_prediction; the write owns it */
-    uint64_t overtaken;    /* increments of the revision that have left the write's work valid */
-    unsigned yields;       /* how often it had to begin again for a change of endpoints */
-    bool must_yield;       /* it has to now, once the accepted writes are visible */
+    json_t *read_backends;   /* see admin_prediction; the write owns it */
+    json_t *later_endpoints; /* see plan_requests; the write owns it */
+    uint64_t overtaken;      /* increments of the revision that have left the write's work valid */
+    unsigned yields;         /* how often it had to begin again for a change of endpoints */
+    bool must_yield;         /* it has to now, once the accepted writes are visible */
 };
 
 /* One page of hosts: at most `limit` behind `after` (NULL: from the first on). */

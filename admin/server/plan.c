@@ -125,6 +125,14 @@ static const Skein__Endpoint *as_endpoint(const void *message)
     return message;
 }
 
+static bool has_later_change(const struct plan_requests *requests, const char *id,
+                             const struct object *have)
+{
+    const json_t *version = json_object_get(requests->later_endpoints, id);
+    return version != NULL &&
+           (uint64_t)json_integer_value(version) != (have != NULL ? have->modified_hlc : 0);
+}
+
 /*
  * One Endpoint of a Backend: there or not (have), wanted or not (want). Appends what is shown of it
  * afterwards. An Endpoint that the request names by itself is left to that.
@@ -144,6 +152,8 @@ static void plan_endpoint(struct planner *planner, const struct plan_request *ba
                         "differs from spec.endpoints of %s in the same document",
                         backend->label != NULL ? backend->label : backend->id);
         }
+    } else if (has_later_change(planner->requests, id, have)) {
+        /* It stays as it would if that change had waited for this write. */
     } else if (want == NULL && backend->sets_endpoints) {
         action = PLAN_DELETED;
         after = NULL;

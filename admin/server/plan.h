@@ -82,6 +82,9 @@ struct plan_requests {
     bool restores;               /* an earlier revision, whose secrets are not new */
     bool limits_patterns;        /* the user has a namespace token, or is a viewer */
     uint64_t pattern_cost;       /* with limits_patterns: of all documents so far */
+    /* The Endpoints that later writes were allowed to change first, each with its modified_hlc
+     * before that, or 0. A Backend's list leaves those that have changed alone. May be NULL. */
+    const json_t *later_endpoints;
 };
 
 struct plan_result {

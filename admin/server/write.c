@@ -48,6 +48,7 @@ struct write *write_new(struct call *call,
     write->prepare = prepare;
     write->reservation.concerns = write_concerns;
     write->reservation.read_backends = json_object();
+    write->reservation.later_endpoints = json_object();
     write->requests.limits_patterns =
         call->who.namespace_[0] != '\0' || call->who.role == ACCESS_VIEWER;
     write->requests.tenant = crash_tenant(call->who.namespace_, strlen(call->who.namespace_));
@@ -131,6 +132,7 @@ static void on_freed(void *arg)
     json_decref(write->moves);
     json_decref(write->changed_routes);
     json_decref(write->reservation.read_backends);
+    json_decref(write->reservation.later_endpoints);
     json_decref(write->named);
     admin_slices_reset(&write->prune_slices);
     import_check_free(write->imports);
@@ -948,6 +950,7 @@ static void plan_part(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
     write->plan.end_ns = time_mono_ns() + write->turn_ns;
+    write->requests.later_endpoints = write->reservation.later_endpoints;
     int rc = plan_make(view, &write->requests, &write->plan, &write->problem, &write->err);
     if (!is_current(write)) {
         plan_again(write);

@@ -161,8 +161,8 @@ bool prune_selects(const struct write *write, const struct kind *kind,
                    const Skein__Metadata *metadata);
 
 /* admin_reservation.concerns of write->reservation. Defined in write_concerns.c. */
-bool write_concerns(struct admin_reservation *reservation, const struct kind *kind, const char *id,
-                    const Skein__Metadata *metadata);
+enum admin_concern write_concerns(struct admin_reservation *reservation, const struct kind *kind,
+                                  const char *id, const Skein__Metadata *metadata, bool is_list);
 
 /*
  * Decides what becomes of objects that a write leaves unchanged on this node. Another node may have

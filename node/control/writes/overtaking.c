@@ -70,13 +70,18 @@ static bool may_change_prediction(struct control *control, const char *endpoint)
 }
 
 static enum change_effect effect_of_name(struct control *control, const struct kind *kind,
-                                         const char *id, const struct object_message *next)
+                                         const char *id, const struct object_message *next,
+                                         bool is_list)
 {
     struct admin_reservation *holder = control->reservation.holder;
-    if (!holder->concerns(holder, kind, id, next != NULL ? next->metadata : NULL)) {
+    enum admin_concern concern =
+        holder->concerns(holder, kind, id, next != NULL ? next->metadata : NULL, is_list);
+    if (concern == ADMIN_UNCONCERNED) {
         return EFFECT_NONE;
     }
-    return kind_is_backend(kind) || is_of_one_endpoint(kind) ? EFFECT_ENDPOINTS : EFFECT_OTHER;
+    return concern == ADMIN_READS && (kind_is_backend(kind) || is_of_one_endpoint(kind))
+               ? EFFECT_ENDPOINTS
+               : EFFECT_OTHER;
 }
 
 /* `next` is NULL for a deletion. */
@@ -87,17 +92,18 @@ static enum change_effect effect_of_object(struct control *control, const struct
         !(kind_is_backend(kind) && keeps_backend(control, kind, id, next))) {
         return EFFECT_OTHER;
     }
+    enum change_effect effect = effect_of_name(control, kind, id, next, false);
     if (is_of_one_endpoint(kind) && may_change_prediction(control, id)) {
-        return EFFECT_ENDPOINTS;
+        return MAX(effect, EFFECT_ENDPOINTS);
     }
-    return effect_of_name(control, kind, id, next);
+    return effect;
 }
 
 static enum change_effect effect_of_change(struct control *control,
                                            const struct admin_change *change)
 {
     if (change->role == ADMIN_LIST) {
-        return effect_of_name(control, change->kind, change->id, NULL);
+        return effect_of_name(control, change->kind, change->id, NULL, true);
     }
     const struct object *repeated = change->role == ADMIN_REPEAT
                                         ? objects_find(control->objects, change->kind, change->id)
@@ -116,7 +122,7 @@ static enum change_effect effect_of_record(struct control *control, const struct
     const struct kind *kind = record != NULL ? kind_by_number((uint16_t)record->kind) : NULL;
     enum change_effect effect = EFFECT_NONE;
     if (kind != NULL && record->id != NULL && strlen(record->id) <= OBJECT_ID_MAX) {
-        effect = effect_of_name(control, kind, record->id, NULL);
+        effect = effect_of_name(control, kind, record->id, NULL, false);
     }
     message_free((ProtobufCMessage *)record);
     return effect;
@@ -142,7 +148,7 @@ static enum change_effect effect_of_row(struct control *control, const struct ro
         return EFFECT_OTHER;
     }
     if (row->kind == LIST_ROW_KIND) {
-        return effect_of_name(control, kind, id, NULL);
+        return effect_of_name(control, kind, id, NULL, true);
     }
     struct object_message *next = NULL;
     if (row_is_live(row) &&
@@ -169,6 +175,17 @@ static bool make_way(struct control *control, enum change_effect effect)
     return effect == EFFECT_NONE;
 }
 
+/* Keeps the holder's list of a Backend from undoing a change that it has let pass. */
+static void note_later(struct control *control, const struct kind *kind, const char *id)
+{
+    json_t *later = control->reservation.holder->later_endpoints;
+    if (kind != NULL && kind_is_endpoint(kind) && json_object_get(later, id) == NULL) {
+        const struct object *stored = objects_find(control->objects, kind, id);
+        uint64_t version = stored != NULL ? stored->modified_hlc : 0;
+        (void)json_object_set_new_nocheck(later, id, json_integer((json_int_t)version));
+    }
+}
+
 enum overtaking overtaking_admit_write(struct control *control, const struct admin_change *changes,
                                        size_t count)
 {
@@ -184,7 +201,13 @@ enum overtaking overtaking_admit_write(struct control *control, const struct adm
     if (effect != EFFECT_OTHER && holder->awaits_disk) {
         return OVERTAKING_LATER;
     }
-    return make_way(control, effect) ? OVERTAKING_NOW : OVERTAKING_NEVER;
+    if (!make_way(control, effect)) {
+        return OVERTAKING_NEVER;
+    }
+    for (size_t i = 0; effect == EFFECT_ENDPOINTS && i < count; i++) {
+        note_later(control, changes[i].kind, changes[i].id);
+    }
+    return OVERTAKING_NOW;
 }
 
 bool overtaking_admit_rows(struct control *control, const struct row *const *rows, size_t count)
@@ -199,7 +222,15 @@ bool overtaking_admit_rows(struct control *control, const struct row *const *row
             control, row, gossip_find(control->core, row->kind, row->id, row->id_len));
         effect = MAX(effect, own);
     }
-    return make_way(control, effect);
+    if (!make_way(control, effect)) {
+        return false;
+    }
+    for (size_t i = 0; effect == EFFECT_ENDPOINTS && i < count; i++) {
+        char id[OBJECT_ID_MAX + 1];
+        (void)snprintf(id, sizeof(id), "%.*s", (int)rows[i]->id_len, rows[i]->id);
+        note_later(control, kind_by_number(rows[i]->kind), id);
+    }
+    return true;
 }
 
 bool overtaking_check_row(struct control *control, const struct row *row, const struct row *old)

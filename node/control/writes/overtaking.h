@@ -1,6 +1,6 @@
 /*
  * Lets small changes of endpoints take effect before the write that has the reservation
- * (routing/reservation.h). That write is not committed yet, so it is simply ordered after them. It
+ * (routing/reservation.h). That write is not committed yet, and never undoes them. It
  * keeps its paused work if none of its results depend on them, and otherwise begins again, at most
  * twice. docs/design/api-scale.md has the rules. Thread: the control thread.
  */

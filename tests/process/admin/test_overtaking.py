@@ -127,54 +127,61 @@ def test_an_independent_change_leaves_the_large_write_its_work(pair, change, rec
             assert path.replace(f"/{COUNT - 1}", f"/{i}") in newest["diff"][0].values(), newest
 
 
-@pytest.mark.parametrize("prunes", [False, True])
-def test_the_large_write_removes_the_endpoints_that_went_first(pair, prunes):
-    """It states the Backend's list, or prunes by a label. It also ends, although the changes never stop."""
+def test_the_large_write_ends_although_its_backend_keeps_changing(pair):
     node, name = pair[0], f"pool{next(NUMBERS)}"
+
+    def add():
+        call(node, "PUT", f"{ENDPOINTS}/{name}/{address()}", {"spec": {}})
+
     node.api.apply(documents(backend(name, STEADY)))
-    labels = {"app": name}
-    own = {**backend("labeled", STEADY), "metadata": {"name": "labeled", "labels": labels}}
-
-    def has_yielded():
-        added = []
-
-        def add():
-            endpoint = address()
-            response = call(node, "PUT", f"{ENDPOINTS}/{name}/{endpoint}", {"metadata": {"labels": labels}})
-            added.append((endpoint, response.json()["revision"]))
-
-        add()
-        # Only a strict write also sees the changes that still wait for the disk at its commit.
-        _, restarts = apply_beside(node, add, [own if prunes else backend(name, STEADY), *sites()],
-                                   "?strict=true" + (f"&prune=true&selector=app={name}" if prunes else ""))
-        # The revision counts rows, so it jumps where the large write is.
-        later = next(i for i in range(1, len(added)) if added[i][1] - added[i - 1][1] >= COUNT)
-        assert not endpoints_of(node, name) & {endpoint for endpoint, _ in added[:later]}
-        return restarts > 0
-
-    repeat_until(has_yielded)
+    repeat_until(lambda: apply_beside(node, add, [backend(name, STEADY), *sites()], "?strict=true")[1] > 0)
 
 
-@pytest.mark.parametrize("others, status, restarts", [([], 409, 1), (["192.0.2.3:80"], 200, 0)])
-def test_a_prediction_is_repeated_only_if_the_backend_has_no_steady_endpoint(make_cluster, others, status, restarts):
-    """A strict write has the reservation while it waits for the disk. Meanwhile, its new Backend loses an endpoint."""
+@contextlib.contextmanager
+def held_write(make_cluster, stored, objects, status, query=""):
+    """A strict write has the reservation while it waits for the disk. Yields its node and the peer meanwhile."""
     cluster = make_cluster(2, workers=1)
     node, peer, disk = cluster[0], cluster[1], Disk(cluster[0])
     node.start(env=disk.env).wait_ready()
     cluster.restart(peer)
     cluster.wait_ready()
-    node.api.apply(documents(backend("old", STEADY), backend("new", STEADY, *others), route("a", "a.test", "old")))
+    node.api.apply(documents(*stored))
     with contextlib.ExitStack() as stack:
         stack.callback(disk.works)
         disk.does("stall")
-        for query, item in (("", backend("pending", STEADY)), ("?strict=true", route("a", "a.test", "new"))):
+        for parameters, items in (("", [backend("pending", STEADY)]), (f"?strict=true{query}", objects)):
             connection = stack.enter_context(contextlib.closing(
                 http.client.HTTPConnection("127.0.0.1", node.admin_port, timeout=60 * SLOW)))
-            connection.request("POST", f"/v1/apply{query}", documents(item))
+            connection.request("POST", f"/v1/apply{parameters}", documents(*items))
             for _ in range(2):  # the node has read the write when it has responded to two later requests
                 node.api.cluster()
+        yield node, peer
+        disk.works()
+        assert connection.getresponse().status == status
+    cluster.wait_in_step()
+
+
+@pytest.mark.parametrize("others, status, restarts", [([], 409, 1), (["192.0.2.3:80"], 200, 0)])
+def test_a_prediction_is_repeated_only_if_the_backend_has_no_steady_endpoint(make_cluster, others, status, restarts):
+    stored = [backend("old", STEADY), backend("new", STEADY, *others), route("a", "a.test", "old")]
+    with held_write(make_cluster, stored, [route("a", "a.test", "new")], status) as (node, peer):
         call(peer, "DELETE", f"{ENDPOINTS}/new/{STEADY}")
         until(lambda: STEADY not in endpoints_of(node, "new"), "the removal goes first")
         assert node.api.metric(COUNTERS[1]) == restarts
-        disk.works()
-        assert connection.getresponse().status == status
+
+
+def test_a_list_does_not_undo_the_changes_that_went_first(make_cluster):
+    removed, replaced, added, listed = (address() for _ in range(4))
+    with held_write(make_cluster, [backend("web", STEADY, removed, replaced)],
+                    [backend("web", STEADY, removed, listed)], 200) as (node, peer):
+        call(peer, "DELETE", f"{ENDPOINTS}/web/{removed}")
+        call(peer, "PUT", f"{ENDPOINTS}/web/{added}", {"spec": {}})
+        until(lambda: endpoints_of(node, "web") == {STEADY, replaced, added}, "the changes go first")
+    assert endpoints_of(node, "web") == endpoints_of(peer, "web") == {STEADY, added, listed}
+
+
+def test_of_two_lists_one_wins_whole(make_cluster):
+    lists = [{STEADY, address()} for _ in range(3)]
+    with held_write(make_cluster, [backend("web", *lists[0])], [backend("web", *lists[1])], 200) as (node, peer):
+        call(peer, "POST", "/v1/apply", documents(backend("web", *lists[2])))
+    until(lambda: endpoints_of(node, "web") == endpoints_of(peer, "web") in lists[1:], "the nodes agree on one list")
