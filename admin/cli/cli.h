@@ -268,6 +268,8 @@ int cmd_vip(struct cli *cli);       /* cmd_vip.c */
 int cmd_dns(struct cli *cli);       /* cmd_dns.c */
 /* Waits, for a limited time, until no DNS answer with this drained node can be in a cache. */
 void cli_await_dns_expiry(struct cli *cli, const char *node);
+/* After a node is forgotten: prints what is left to do if a DnsZone exists. */
+void cli_remind_of_delegation(struct cli *cli);
 int cmd_drain(struct cli *cli);      /* cmd_drain.c */
 int cmd_key(struct cli *cli);        /* cmd_key.c */
 int cmd_quarantine(struct cli *cli); /* cmd_quarantine.c */

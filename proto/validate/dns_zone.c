@@ -145,8 +145,7 @@ static void check_entry(struct faults *faults, const Skein__DnsZoneSpec *spec,
         fault_field(faults, "name", "exceeds %d bytes together with the zone", NAME_LONG_MAX_BYTES);
     } else if (dns_zone_find_name(spec, name) != entry) {
         fault_field(faults, "name", "an earlier entry has the same name");
-    } else if (spec->n_name_servers == 0 && strncmp(name, "ns-", 3) == 0 &&
-               strchr(name, '.') == NULL) {
+    } else if (strncmp(name, "ns-", 3) == 0 && strchr(name, '.') == NULL) {
         fault_field(faults, "name", "names that begin with ns- are those of the name servers");
     }
     selector_check(faults, "nodeSelector", entry->node_selector);

@@ -364,6 +364,9 @@ int cmd_forget(struct cli *cli)
         int code = forget_one(cli, cli->args.words[i]);
         worst = MAX(worst, code);
     }
+    if (worst == CLI_OK) {
+        cli_remind_of_delegation(cli);
+    }
     return worst;
 }
 

@@ -6,6 +6,7 @@
 
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
+#include "proto/codec/scalar.h"
 
 #include <string.h>
 #include <strings.h>
@@ -13,7 +14,8 @@
 
 enum {
     POLL_US = 250 * 1000,
-    CHECK_WAIT_MS = 8000,
+    RECENT_MS = 10000,
+    CHECK_WAIT_MS = 15000,
     LEAVE_WAIT_MS = 5000, /* for the node to hear that it is drained */
     EXPIRY_WAIT_MS = 45000,
 };
@@ -42,7 +44,13 @@ static int get_zones(struct cli *cli, json_t **ret_list)
     return code;
 }
 
-/* Reading the status makes the node check a delegation again that was not in order. */
+static bool is_recent(const char *time)
+{
+    uint64_t wall_ms = 0;
+    return wall_parse(time, &wall_ms, NULL) == RC_OK && time_wall_ms() < wall_ms + RECENT_MS;
+}
+
+/* Reading the status makes the node check again, unless it has just found everything in order. */
 static bool awaits_check(const json_t *first, const json_t *list)
 {
     const json_t *items = json_object_get(list, "items");
@@ -50,7 +58,9 @@ static bool awaits_check(const json_t *first, const json_t *list)
     for (size_t i = 0; i < json_array_size(items); i++) {
         const json_t *zone = json_array_get(items, i);
         const json_t *earlier = json_array_get(json_object_get(first, "items"), i);
-        awaits |= value_at(zone, "status.delegationReason") != NULL &&
+        awaits |= value_at(zone, "status.delegation") != NULL &&
+                  (!text_at_is(zone, "status.delegation", "Ok") ||
+                   !is_recent(text_at(zone, "status.checked"))) &&
                   text_at_is(zone, "status.checked", text_at(earlier, "status.checked"));
     }
     return awaits;
@@ -78,6 +88,9 @@ static void print_zone(FILE *out, const json_t *zone)
     cli_print_texts(out, "", json_object_get(status, "parentRecords"));
     fprintf(out, ";\n; Delegation: %s%s%s\n", text_at_or(status, "delegation", "Unknown"),
             reason[0] != '\0' ? ": " : "", reason);
+    if (value_at(status, "checked") != NULL) {
+        fprintf(out, "; Checked: %s\n", text_at(status, "checked"));
+    }
     for (size_t i = 0; i < json_array_size(names); i++) {
         fprintf(out, "; Answer for %s: ", text_at(json_array_get(names, i), "name"));
         print_addresses(out, json_array_get(names, i));
@@ -127,17 +140,35 @@ int cmd_dns(struct cli *cli)
     return code;
 }
 
-/* ---- drain ---- */
-
-enum presence { PRESENCE_NONE, PRESENCE_EXPIRING, PRESENCE_ANSWERED };
+/* ---- drain and forget ---- */
 
 /* An older node does not know the kind, and has no zones. */
-static enum presence presence_of(struct cli *cli, const char *name)
+static json_t *find_zones(struct cli *cli)
 {
     const struct request request = {.method = "GET", .path = "/v1/dnszones"};
     json_t *list = NULL;
     bool is_missing = false;
     (void)cli_call(cli, &request, &list, &is_missing);
+    return list;
+}
+
+void cli_remind_of_delegation(struct cli *cli)
+{
+    json_t *list = find_zones(cli);
+    if (json_array_size(json_object_get(list, "items")) > 0) {
+        fputs("If the node was a name server, update the parent zone from \"skeinctl dns\" before "
+              "you give up its address.\nA new node with the same name inherits "
+              "spec.publicAddresses of the Node object; change that first.\n",
+              cli->err);
+    }
+    json_decref(list);
+}
+
+enum presence { PRESENCE_NONE, PRESENCE_EXPIRING, PRESENCE_ANSWERED };
+
+static enum presence presence_of(struct cli *cli, const char *name)
+{
+    json_t *list = find_zones(cli);
     const json_t *items = json_object_get(list, "items");
     enum presence presence = PRESENCE_NONE;
     for (size_t i = 0; i < json_array_size(items); i++) {

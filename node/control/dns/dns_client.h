@@ -113,6 +113,10 @@ void dns_addresses_add_system(struct dns_addresses *addresses);
 MUST_CHECK int dns_exchange(const struct dns_budget *budget, const struct addr *server,
                             const struct buf *request, struct buf *response, struct err_info *err);
 
+/* Whether the server responds over UDP, to one of three queries for the zone's SOA record. */
+bool dns_responds_over_udp(const struct dns_budget *budget, const struct addr *server,
+                           const char *zone);
+
 /* Queries the addresses in turn until one responds with NOERROR or NXDOMAIN, and moves that one to
  * the front. Returns RC_AUTH if none did, but one has responded with an error such as REFUSED. */
 MUST_CHECK int dns_query(const struct dns_budget *budget, struct dns_addresses *addresses,

@@ -3,6 +3,7 @@
  */
 #include "node/control/dns/dns_delegation.h"
 
+#include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/validate/acme_dns.h"
@@ -14,6 +15,7 @@
 
 enum {
     HASTENED_MS = 2000,
+    HASTENED_OK_MS = 10000,
     RETRY_MS = 60 * 1000,
     INTERVAL_MS = 10 * 60 * 1000,
 };
@@ -24,6 +26,7 @@ struct zone_result {
     uint64_t checked_ms;
     uint64_t checked_wall_ms;
     bool is_hastened;
+    bool is_contested; /* another node has found a different result since */
 };
 
 struct dns_delegations {
@@ -32,6 +35,7 @@ struct dns_delegations {
     pthread_t thread;
     atomic_bool is_done;
     atomic_bool cancelled;
+    uint64_t dissent; /* a hash of the digests that differed from this node's in the last tick */
 };
 
 static struct zone_result *find_result(const struct dns_delegations *delegations, const char *zone)
@@ -99,6 +103,10 @@ static void evaluate_server(const struct dns_survey *survey, const struct dns_pa
             note(result, DNS_DELEGATION_WRONG,
                  "%s names the node %s, which has listen.dns off or an older version",
                  check->parent, own->node->name);
+        } else if (own->node != NULL && own->reach == DNS_REACH_LOST) {
+            note(result, DNS_DELEGATION_WRONG,
+                 "%s names the node %s at %s, which the other nodes cannot reach", check->parent,
+                 own->node->name, text);
         } else if (own->node != NULL && dns_node_accepts_clients(own->node) &&
                    dns_addresses_have(&check->silent, address)) {
             note(result, DNS_DELEGATION_WRONG,
@@ -287,16 +295,48 @@ static uint64_t due_ms(const struct dns_delegations *delegations, const struct d
         return 0;
     }
     bool is_ok = dns_delegation_of(delegations, survey, spec).state == DNS_DELEGATION_OK;
-    if (result->is_hastened) {
-        return result->checked_ms + (is_ok ? RETRY_MS : HASTENED_MS);
+    if (result->is_contested || result->is_hastened) {
+        return result->checked_ms + (is_ok && !result->is_contested ? HASTENED_OK_MS : HASTENED_MS);
     }
     return result->checked_ms + (is_ok ? INTERVAL_MS : RETRY_MS);
+}
+
+uint32_t dns_delegations_digest(const struct dns_delegations *delegations,
+                                const struct dns_survey *survey)
+{
+    uint32_t digest = 0;
+    _Static_assert(DNS_ZONES_MAX * 2 <= 32, "each zone has two bits");
+    for (size_t i = 0; i < survey->zone_count; i++) {
+        const Skein__DnsZoneSpec *spec = dns_zone_spec(survey->zones[i]->message);
+        digest = digest << 2 | dns_delegation_of(delegations, survey, spec).state;
+    }
+    return digest;
+}
+
+/* One check follows each change. Nodes that keep differing do not make each other check again. */
+static void follow_peers(struct dns_delegations *delegations, const struct dns_survey *survey)
+{
+    uint32_t own = dns_delegations_digest(delegations, survey);
+    uint64_t dissent = 0;
+    for (size_t i = 0; i < survey->node_count; i++) {
+        const struct dns_node *node = &survey->nodes[i];
+        if (node->is_witness && !node->is_self && node->fact->delegations != own) {
+            dissent += hash_mix64(node->id + node->fact->delegations);
+        }
+    }
+    for (size_t i = 0; dissent != 0 && dissent != delegations->dissent && i < DNS_ZONES_MAX; i++) {
+        delegations->results[i].is_contested = true;
+    }
+    delegations->dissent = dissent;
 }
 
 void dns_delegations_tick(struct dns_delegations *delegations, const struct dns_survey *survey)
 {
     if (delegations->running.check != NULL && delegations->is_done) {
         collect(delegations, survey);
+    }
+    if (delegations->running.check == NULL) {
+        follow_peers(delegations, survey);
     }
     const struct object *next = NULL;
     uint64_t earliest_ms = time_mono_ms();

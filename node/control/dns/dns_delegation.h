@@ -61,6 +61,10 @@ void dns_delegations_free(struct dns_delegations *delegations);
 /* Collects a finished check, and starts one that is due. Call it once a second. */
 void dns_delegations_tick(struct dns_delegations *delegations, const struct dns_survey *survey);
 
+/* The states of all zones. A node checks again when that of another one changes and differs. */
+uint32_t dns_delegations_digest(const struct dns_delegations *delegations,
+                                const struct dns_survey *survey);
+
 /* Makes the next check of the zone due soon, because an operator is looking at its result. */
 void dns_delegations_hasten(struct dns_delegations *delegations, const char *zone);
 

@@ -147,6 +147,8 @@ void dns_fact_publish(struct dns_zones *zones, const struct dns_survey *survey)
     fact.state = zones->state = dns_own_state(zones);
     fact.has_is_dns_off = fact.is_dns_off = zones->control->settings->listen_dns.count == 0;
     describe_listeners(survey, &fact);
+    fact.has_delegations = true;
+    fact.delegations = dns_delegations_digest(zones->delegations, survey);
     fact.reached = reached;
     fact.lost = lost;
     fact.unreached = unreached;

@@ -130,12 +130,14 @@ static void try_delegation(struct parent_reader *reader)
     struct dns_parent_check *check = reader->check;
     for (size_t i = 0; i < check->nodes.count; i++) {
         struct dns_addresses node = {{check->nodes.items[i]}, 1};
-        if (is_delegated_to(check, &node.items[0]) && !returns_soa(reader, &node)) {
+        if (is_delegated_to(check, &node.items[0]) &&
+            (!returns_soa(reader, &node) ||
+             !dns_responds_over_udp(&reader->budget, &node.items[0], check->zone))) {
             dns_addresses_add(&check->silent, &node.items[0]);
         }
     }
-    /* Only an error counts: a resolver may still have the answer from before the delegation. */
-    check->is_unresolvable = query(reader, &check->resolvers, check->zone, ns_t_soa) == RC_AUTH;
+    /* NXDOMAIN does not count: a resolver may still have the answer from before the delegation. */
+    check->is_unresolvable = query(reader, &check->resolvers, check->zone, ns_t_soa) != RC_OK;
 }
 
 void dns_parent_read(struct dns_parent_check *check)

@@ -23,6 +23,7 @@ struct decision {
     struct dns_survey *survey;
     sa_family_t family;
     bool has_sites;            /* the witnesses are in more than one site */
+    bool is_self_reached;      /* from outside its site, in any family */
     struct evidence *evidence; /* for each address */
     bool *has_egress;          /* for each node: it reaches an address outside its site */
     bool *is_reached;          /* for each node: it is reached from outside its site */
@@ -68,6 +69,22 @@ static bool can_testify(const struct decision *decision, const struct dns_node *
     return witness->is_witness && !share_site(decision, witness, address->node);
 }
 
+static bool is_self_reached(const struct decision *decision)
+{
+    const struct dns_survey *survey = decision->survey;
+    bool found = false;
+    for (size_t i = 0; i < survey->address_count; i++) {
+        const struct dns_address *address = &survey->addresses[i];
+        for (size_t k = 0; address->node == survey->self && k < survey->node_count; k++) {
+            const struct dns_node *witness = &survey->nodes[k];
+            found |= can_testify(decision, witness, address) &&
+                     has_key(witness->fact->reached, witness->fact->n_reached,
+                             dns_probe_key(&address->addr));
+        }
+    }
+    return found;
+}
+
 static void note_successes(struct decision *decision, size_t index)
 {
     const struct dns_survey *survey = decision->survey;
@@ -99,9 +116,11 @@ static enum dns_reach weigh_failures(const struct decision *decision, size_t ind
         if (!was_reached && !has_key(fact->unreached, fact->n_unreached, evidence->key)) {
             continue;
         }
-        /* If this node's own link is down, its answers reach no resolver anyway. */
+        /* If this node's own link is down, its answers reach no resolver anyway. That does not hold
+         * if it has lost only one address family. */
+        bool trusts_itself = witness->is_self && !decision->is_self_reached;
         if (decision->has_egress[i] ||
-            (was_reached && (witness->is_self || decision->is_reached[i]))) {
+            (was_reached && (trusts_itself || decision->is_reached[i]))) {
             return DNS_REACH_LOST;
         }
         reach = DNS_REACH_UNVERIFIED;
@@ -150,6 +169,7 @@ static void decide_family(struct dns_survey *survey, sa_family_t family)
         const struct dns_node *node = &survey->nodes[i];
         decision.has_sites |= node->is_witness && !have_same_label(node, survey->self);
     }
+    decision.is_self_reached = is_self_reached(&decision);
     for (size_t i = 0; i < survey->address_count; i++) {
         if (is_probed(&decision, &survey->addresses[i])) {
             note_successes(&decision, i);

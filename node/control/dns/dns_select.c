@@ -117,7 +117,7 @@ bool dns_server_has_address(const struct dns_name_server *server, const struct d
     return address->vip == NULL && strcmp(address->node->name, server->node) == 0;
 }
 
-static struct dns_name_server default_server(const struct dns_node *node, const char *zone)
+struct dns_name_server dns_default_server(const struct dns_node *node, const char *zone)
 {
     char label[NAME_MAX_BYTES + 1];
     (void)snprintf(label, sizeof(label), "ns-%s", node->name);
@@ -147,22 +147,24 @@ static size_t count_in_site(const struct dns_node *const *chosen, size_t count,
     return same;
 }
 
+bool dns_can_be_server(const struct dns_survey *survey, const struct dns_address *address)
+{
+    if (address->vip != NULL || !address->node->can_be_server) {
+        return false;
+    }
+    return address->is_public || !survey->has_public_server;
+}
+
 /* The choice does not depend on which nodes run, because the parent zone has a copy of it. */
 static size_t choose_servers(const struct dns_survey *survey,
                              const struct dns_node *chosen[DNS_NAME_SERVERS_MAX])
 {
-    bool has_public = false;
-    for (size_t i = 0; i < survey->address_count; i++) {
-        const struct dns_address *address = &survey->addresses[i];
-        has_public |= address->vip == NULL && address->node->can_be_server && address->is_public;
-    }
     size_t count = 0;
     for (; count < DNS_NAME_SERVERS_MAX; count++) {
         size_t fewest = SIZE_MAX;
         for (size_t i = 0; i < survey->address_count; i++) {
             const struct dns_address *address = &survey->addresses[i];
-            if (address->vip == NULL && address->node->can_be_server &&
-                address->is_public == has_public &&
+            if (dns_can_be_server(survey, address) &&
                 count_in_site(chosen, count, address->node) < fewest) {
                 fewest = count_in_site(chosen, count, address->node);
                 chosen[count] = address->node;
@@ -189,7 +191,7 @@ size_t dns_name_servers(const struct dns_survey *survey, const Skein__DnsZoneSpe
     const struct dns_node *chosen[DNS_NAME_SERVERS_MAX] = {0};
     size_t count = choose_servers(survey, chosen);
     for (size_t i = 0; i < count; i++) {
-        ret_servers[i] = default_server(chosen[i], spec->zone);
+        ret_servers[i] = dns_default_server(chosen[i], spec->zone);
     }
     return count;
 }

@@ -173,6 +173,8 @@ static void add_address(struct dns_survey *survey, struct dns_address address, b
     const struct dns_node *node = address.node;
     bool has_port = is_probed && node != NULL && node->fact != NULL &&
                     dns_node_accepts_clients(node) && node->fact->port <= UINT16_MAX;
+    survey->has_public_server |=
+        address.vip == NULL && node != NULL && node->can_be_server && address.is_public;
     address.addr = addr_unmapped(&address.addr);
     addr_set_port(&address.addr, has_port ? (uint16_t)node->fact->port : 0);
     survey->addresses = mem_grow(survey->addresses, survey->address_count + 1, sizeof(address));

@@ -64,6 +64,7 @@ struct dns_survey {
     const struct dns_node *self;
     struct dns_address *addresses;
     size_t address_count;
+    bool has_public_server; /* a node that can be a name server has a public address */
 };
 
 /* ---- dns_survey.c ---- */
@@ -118,6 +119,10 @@ struct dns_name_server {
     char name[NAME_LONG_MAX_BYTES + 1];
     const char *node;
 };
+
+/* Whether the address qualifies its node for the default set of name servers. */
+bool dns_can_be_server(const struct dns_survey *survey, const struct dns_address *address);
+struct dns_name_server dns_default_server(const struct dns_node *node, const char *zone);
 
 /* Returns the number of the zone's name servers. One may name a node that is no member. */
 size_t dns_name_servers(const struct dns_survey *survey, const Skein__DnsZoneSpec *spec,

@@ -18,6 +18,8 @@
 enum {
     CONNECT_TIMEOUT_MS = 2500, /* allows for one lost SYN */
     QUERY_TIMEOUT_MS = 6000,
+    DATAGRAM_TIMEOUT_MS = 700,
+    DATAGRAM_ATTEMPTS = 3,
     CANCEL_CHECK_MS = 50,
     ADDRESSES_PER_NAME = 4,
 };
@@ -183,6 +185,29 @@ int dns_exchange(const struct dns_budget *budget, const struct addr *server,
     return err_set(err, is_connected ? RC_IO : RC_CLOSED, "%s %s over TCP: %s",
                    is_connected ? "no response from" : "cannot connect to",
                    addr_format(server, text), cause != NULL ? cause : "unknown error");
+}
+
+bool dns_responds_over_udp(const struct dns_budget *budget, const struct addr *server,
+                           const char *zone)
+{
+    struct buf request;
+    buf_init(&request, NS_PACKETSZ);
+    int fd = socket(server->sa.sa_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    bool is_open = fd >= 0 && connect(fd, &server->sa, addr_len(server)) == 0 &&
+                   dns_wire_query(&request, (uint16_t)rng_secret_u64(), zone, ns_t_soa, false);
+    bool responds = false;
+    for (size_t i = 0; is_open && !responds && i < DATAGRAM_ATTEMPTS; i++) {
+        const struct dns_budget limit = shortened(budget, DATAGRAM_TIMEOUT_MS);
+        char id[NS_INT16SZ];
+        responds = transfer(&limit, fd, request.data, request.len, true) == 0 &&
+                   transfer(&limit, fd, id, sizeof(id), false) == 0 &&
+                   memcmp(id, request.data, sizeof(id)) == 0;
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    buf_deinit(&request);
+    return responds;
 }
 
 /* ---- queries ---- */

@@ -62,6 +62,19 @@ static void add_servers(struct dns_zone *zone, const struct dns_survey *survey,
     }
 }
 
+/* The parent may still name a node that a newer one has displaced from the default set. */
+static void add_spare_servers(struct dns_zone *zone, const struct dns_survey *survey)
+{
+    for (size_t i = 0; i < survey->address_count; i++) {
+        const struct dns_address *address = &survey->addresses[i];
+        if (dns_can_be_server(survey, address)) {
+            const struct dns_name_server server = dns_default_server(address->node, zone->name);
+            dns_host_add_address(dns_zone_add_host(zone, server.name, DNS_SERVER_TTL_S),
+                                 &address->addr);
+        }
+    }
+}
+
 /* `node_ttls` gets the longest TTL of the answers with each node of the survey. */
 static struct dns_table *build_table(const struct dns_zones *zones, const struct dns_survey *survey,
                                      uint32_t *node_ttls)
@@ -73,6 +86,7 @@ static struct dns_table *build_table(const struct dns_zones *zones, const struct
         struct dns_zone *zone = dns_table_add_zone(table, spec->zone, dns_zone_ttl_s(spec), serial);
         add_names(zone, survey, spec, node_ttls);
         add_servers(zone, survey, spec);
+        add_spare_servers(zone, survey);
     }
     for (const struct dns_challenge *at = zones->challenges; at != NULL; at = at->hh.next) {
         struct dns_zone *zone = unconst(dns_table_find(table, at->text.name));

@@ -29,20 +29,58 @@ static bool has_address(const struct preview *preview, const Skein__DnsName *nam
     return has_virtual && impact_why_vacant(preview, &selection) == NULL;
 }
 
+struct domain_search {
+    const struct preview *preview;
+    const char *domain;
+    const struct object *oldest;
+};
+
+static const Skein__DnsZoneSpec *spec_in(const struct preview *preview, const char *id)
+{
+    return dns_zone_spec(impact_find(preview->objects, &preview->changes, "DnsZone", id));
+}
+
+static bool note_if_older(void *arg, const struct object *object)
+{
+    struct domain_search *search = arg;
+    const Skein__DnsZoneSpec *spec = spec_in(search->preview, object->id);
+    if (spec != NULL && strcmp(spec->zone, search->domain) == 0 &&
+        (search->oldest == NULL || object->created_hlc < search->oldest->created_hlc)) {
+        search->oldest = object;
+    }
+    return true;
+}
+
+/* The spec of the DnsZone that would be in force for the domain, or NULL. */
+static const Skein__DnsZoneSpec *spec_in_force(const struct preview *preview, const char *domain)
+{
+    struct domain_search search = {preview, domain, NULL};
+    objects_each(preview->objects, kind_by_name("DnsZone"), NULL, note_if_older, &search);
+    for (size_t i = 0; search.oldest == NULL && i < preview->changes.count; i++) {
+        const Skein__DnsZoneSpec *spec = dns_zone_spec(preview->changes.items[i].message);
+        if (spec != NULL && strcmp(spec->zone, domain) == 0) {
+            return spec;
+        }
+    }
+    return search.oldest != NULL ? spec_in(preview, search.oldest->id) : NULL;
+}
+
 static bool assess_zone(void *arg, const struct object *object)
 {
     const struct zone_check *check = arg;
     const Skein__DnsZoneSpec *old = dns_zone_spec(object->message);
-    const Skein__DnsZoneSpec *next = dns_zone_spec(
-        impact_find(check->after->objects, &check->after->changes, "DnsZone", object->id));
-    if (old != NULL && (next == NULL || strcmp(old->zone, next->zone) != 0)) {
+    if (old == NULL || spec_in_force(check->before, old->zone) != old) {
+        return true;
+    }
+    const Skein__DnsZoneSpec *next = spec_in_force(check->after, old->zone);
+    if (next == NULL) {
         impact_warn(
             check->warnings, WARNING_TRAFFIC,
             json_sprintf("traffic stops: the nodes would no longer answer for %s", old->zone));
         return true;
     }
     const Skein__DnsName *name;
-    for (size_t i = 0; old != NULL && (name = dns_zone_name_at(old, i)) != NULL; i++) {
+    for (size_t i = 0; (name = dns_zone_name_at(old, i)) != NULL; i++) {
         const Skein__DnsName *successor = dns_zone_find_name(next, name->name);
         if (has_address(check->before, name) &&
             (successor == NULL || !has_address(check->after, successor))) {

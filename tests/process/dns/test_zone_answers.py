@@ -169,6 +169,8 @@ def test_names_select_and_prefer_nodes(cluster):
     warns(r1, f"none.{ZONE} has no address")
     warns(r1, "there is no Shard glod")
     assert "an older DnsZone" in status(r1, "twin")["warnings"][0]
+    assert "traffic stops" not in r1.ctl("delete", "dnszone", "twin", "--dry-run").stderr
+    assert f"traffic stops for gold.{ZONE}" in r1.ctl("delete", "dnszone", "lb", "--dry-run").stderr
     await_problem(r2, "DnsNameFault", "lb", "has no address")
     assert f"traffic stops for gold.{ZONE}" in impact(r1, zone())
     assert f"traffic stops for {ZONE}: it would have no address" in impact(
@@ -258,7 +260,7 @@ def test_the_delegation_is_checked_at_the_parent(lab, cluster):
     network.publish(*(record for record in records if "r3" not in record))
     check("Outdated", f"lacks the name server ns-r3.{ZONE}")
     apply(cluster, zone(nameServers={"r1": "One.example.com.", "r2": "two.example.com"}))
-    cluster[1].block("tcp dport 53 reject; udp dport 53")
+    cluster[1].block("udp dport 53")
     try:
         network.publish(cluster[0].ctl("dns", ZONE).stdout)  # it is a zone file
         check("Wrong", "the node r2 does not answer at 203.0.113.2")
@@ -266,8 +268,8 @@ def test_the_delegation_is_checked_at_the_parent(lab, cluster):
         cluster[1].block()
     check("Ok")
     await_answer(network.resolvers.values(), cluster)
-    apply(cluster, zone(nameServers={"r1": "one.example.com", "r2": "two.example.com"}, ttl="2s"))
-    await_only(cluster[0])
+    assert values(query(cluster[0].address, f"ns-r3.{ZONE}")) == [cluster[2].address]
+    await_only(cluster[0], timeout=20)  # the other nodes check again without being asked
 
 
 def test_a_zone_takes_the_port_from_routes(cluster):

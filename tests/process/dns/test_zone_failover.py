@@ -27,6 +27,18 @@ def await_delegation(machine):
     until(lambda: "Delegation: Ok" in machine.ctl("dns").stdout, "the delegation is in order", 30)
 
 
+def await_probes(cluster, match=""):
+    """Waits until each node has reached the others."""
+    def is_probed(machine):
+        with machine.inside():
+            rules = subprocess.check_output(["nft", "list", "ruleset"], text=True)
+        return int(rules.partition("packets ")[2].split()[0]) >= 2 * len(cluster.nodes)
+
+    for machine in cluster:
+        machine.block(f"{match} tcp dport 443 tcp flags syn counter accept; udp dport 1")
+    until(lambda: all(map(is_probed, cluster)), "the nodes probe each other", 20)
+
+
 def test_three_rented_servers(tmp_path):
     with one_site(tmp_path, start=False) as (network, cluster):
         network.serve_application("198.51.100.80")
@@ -86,6 +98,7 @@ def test_two_sites(tmp_path):
         objects[-1]["spec"]["ttl"] = "2s"
         apply(cluster, *objects)
         await_answer(cluster, ["203.0.113.100", "192.0.2.100"], timeout=60)
+        await_answer(cluster, ["203.0.113.100"], f"a-first.{ZONE}")
         for machine in far:
             machine.lose_power()
         await_answer([*near, *networks[0].resolvers.values()], ["203.0.113.100"], timeout=60)
@@ -97,15 +110,7 @@ def test_a_dead_public_link_while_gossip_works(tmp_path, size):
         apply(cluster, zone(), *(node_object(machine, publicAddresses=[machine.address]) for machine in cluster))
         network.delegate(cluster[0])
         first, *others = cluster
-        for machine in cluster:  # each has then reached the others
-            machine.block("tcp dport 443 tcp flags syn counter accept; udp dport 1")
-        for machine in cluster:
-            def is_probed(machine=machine):
-                with machine.inside():
-                    rules = subprocess.run(["nft", "list", "ruleset"], capture_output=True, text=True, check=True)
-                return int(rules.stdout.partition("packets ")[2].split()[0]) >= 2 * size
-
-            until(is_probed, "the nodes probe each other")
+        await_probes(cluster)
         first.lose_public_link()
         await_answer([*others, network.resolver], others)
         await_problem(others[0], "DnsAddressUnreachable", "r1", "leave it out", severity="Warning")
@@ -119,6 +124,20 @@ def test_a_dead_public_link_while_gossip_works(tmp_path, size):
         errors = {name: count for name, count in first.api.metrics().items()
                   if count and re.match("skein_(tls|client|request|conn).*(fail|error|refus|reject)", name)}
         assert not errors, "probes count as failures"
+
+
+def test_two_nodes_cannot_tell_which_has_lost_ipv6(tmp_path):
+    with one_site(tmp_path, 2) as (_, cluster):
+        apply(cluster, zone(), {"kind": "Listener", "metadata": {"name": "six"},
+                                "spec": {"protocol": "Https", "ipv6": True}},
+              *(node_object(machine, publicAddresses=[machine.address, machine.address6]) for machine in cluster))
+        await_probes(cluster, "meta nfproto ipv6")
+        cluster[1].block("meta nfproto ipv6")
+        for machine in cluster:
+            await_problem(machine, "DnsAddressUnreachable", machine.name, "the fault may be theirs")
+        await_answer(cluster, [machine.address6 for machine in cluster], kind="AAAA")
+        cluster[1].stop()
+        assert "update the parent zone" in until(lambda: cluster[0].ctl("forget", "r2").stderr, "r2 is forgotten")
 
 
 def test_a_firewall_between_all_nodes_changes_no_answer(tmp_path):
