@@ -75,6 +75,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     buf_init(&response, DNS_RESPONSE_MAX);
     rng_init(&rng, size);
     for (size_t i = 0; i < ARRAY_LEN(requests); i++) {
+        table->doubted_family = (const sa_family_t[]){AF_UNSPEC, AF_INET, AF_INET6}[(size + i) % 3];
         enum dns_result result = dns_respond(table, &requests[i], &rng, &response);
         if (result != DNS_RESULT_DROPPED) {
             ASSERT(!LDNS_QR_WIRE(data));

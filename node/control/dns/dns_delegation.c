@@ -103,7 +103,7 @@ static void evaluate_server(const struct dns_survey *survey, const struct dns_pa
             note(result, DNS_DELEGATION_WRONG,
                  "%s names the node %s, which has listen.dns off or an older version",
                  check->parent, own->node->name);
-        } else if (own->node != NULL && own->reach == DNS_REACH_LOST) {
+        } else if (own->node != NULL && own->reach == DNS_REACH_LOST && !own->was_reached) {
             note(result, DNS_DELEGATION_WRONG,
                  "%s names the node %s at %s, which the other nodes cannot reach", check->parent,
                  own->node->name, text);
@@ -311,6 +311,22 @@ uint32_t dns_delegations_digest(const struct dns_delegations *delegations,
         digest = digest << 2 | dns_delegation_of(delegations, survey, spec).state;
     }
     return digest;
+}
+
+const char *dns_delegation_objector(const struct dns_survey *survey, const struct object *zone)
+{
+    for (size_t i = 0; i < survey->zone_count; i++) {
+        size_t shift = 2 * (survey->zone_count - 1 - i);
+        for (size_t k = 0; strcmp(survey->zones[i]->id, zone->id) == 0 && k < survey->node_count;
+             k++) {
+            const struct dns_node *node = &survey->nodes[k];
+            if (node->is_witness && !node->is_self &&
+                (node->fact->delegations >> shift & 3) == DNS_DELEGATION_WRONG) {
+                return node->name;
+            }
+        }
+    }
+    return NULL;
 }
 
 /* One check follows each change. Nodes that keep differing do not make each other check again. */

@@ -65,6 +65,9 @@ void dns_delegations_tick(struct dns_delegations *delegations, const struct dns_
 uint32_t dns_delegations_digest(const struct dns_delegations *delegations,
                                 const struct dns_survey *survey);
 
+/* The name of another node that finds the zone's delegation wrong, or NULL. */
+const char *dns_delegation_objector(const struct dns_survey *survey, const struct object *zone);
+
 /* Makes the next check of the zone due soon, because an operator is looking at its result. */
 void dns_delegations_hasten(struct dns_delegations *delegations, const char *zone);
 

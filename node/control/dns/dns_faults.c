@@ -186,6 +186,13 @@ void dns_faults_find(const struct dns_survey *survey, const Skein__DnsZoneSpec *
 {
     enum dns_choice *choices = mem_array(survey->address_count + 1, sizeof(*choices));
     struct name_check check = {.survey = survey, .listener = listener, .choices = choices};
+    if (survey->doubted_family != AF_UNSPEC) {
+        int version = survey->doubted_family == AF_INET ? 4 : 6;
+        report(listener, true,
+               "the node %s has lost IPv%d to members that still run, so it gives IPv%d addresses "
+               "only to queries that arrive over IPv%d; check its link and theirs",
+               survey->self->name, version, version, version);
+    }
     for (size_t i = 0; (check.name = dns_zone_name_at(spec, i)) != NULL; i++) {
         char *full_name = dns_zone_full_name(spec, check.name);
         check.full_name = full_name;

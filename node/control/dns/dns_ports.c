@@ -45,8 +45,11 @@ static struct addr local_address_for(const struct addr *published)
         return local;
     }
     /* Connecting a UDP socket sends nothing. */
+    struct addr source = local;
     if (bind(fd, &any_port.sa, addr_len(&any_port)) != 0 && errno == EADDRNOTAVAIL &&
-        connect(fd, &local.sa, addr_len(&local)) == 0 && getsockname(fd, &local.sa, &len) == 0) {
+        connect(fd, &local.sa, addr_len(&local)) == 0 && getsockname(fd, &source.sa, &len) == 0 &&
+        !(source.sa.sa_family == AF_INET6 && IN6_IS_ADDR_LINKLOCAL(&source.in6.sin6_addr))) {
+        local = source;
         addr_set_port(&local, ACME_DNS_PORT);
     }
     (void)close(fd);

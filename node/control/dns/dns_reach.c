@@ -59,7 +59,8 @@ static bool share_site(const struct decision *decision, const struct dns_node *a
 
 static bool is_probed(const struct decision *decision, const struct dns_address *address)
 {
-    return address->addr.sa.sa_family == decision->family && addr_port(&address->addr) != 0;
+    return address->addr.sa.sa_family == decision->family && addr_port(&address->addr) != 0 &&
+           dns_node_accepts_clients(address->node);
 }
 
 /* Nodes of one site may reach each other while the site's uplink is down. */
@@ -116,6 +117,7 @@ static enum dns_reach weigh_failures(const struct decision *decision, size_t ind
         if (!was_reached && !has_key(fact->unreached, fact->n_unreached, evidence->key)) {
             continue;
         }
+        survey->addresses[index].was_reached |= was_reached;
         /* If this node's own link is down, its answers reach no resolver anyway. That does not hold
          * if it has lost only one address family. */
         bool trusts_itself = witness->is_self && !decision->is_self_reached;
@@ -186,8 +188,38 @@ static void decide_family(struct dns_survey *survey, sa_family_t family)
     mem_free(decision.is_reached);
 }
 
+/* Whether this node has lost the address, and with it every address of that family outside its
+ * site, while it still reaches the address's node in the other family. */
+static bool is_cut_in_one_family(const struct dns_survey *survey, const struct dns_address *lost)
+{
+    const Skein__Facts__DnsFact *fact = survey->self->fact;
+    if (fact == NULL || !has_key(fact->lost, fact->n_lost, dns_probe_key(&lost->addr))) {
+        return false;
+    }
+    const struct decision sites = {.has_sites = !have_same_label(survey->self, lost->node)};
+    bool is_running = false, has_egress = false;
+    for (size_t i = 0; i < survey->address_count; i++) {
+        const struct dns_address *address = &survey->addresses[i];
+        if (address->node == NULL ||
+            !has_key(fact->reached, fact->n_reached, dns_probe_key(&address->addr))) {
+            continue;
+        }
+        is_running |= address->node == lost->node;
+        has_egress |= address->addr.sa.sa_family == lost->addr.sa.sa_family &&
+                      !share_site(&sites, survey->self, address->node);
+    }
+    return is_running && !has_egress;
+}
+
 void dns_reach_decide(struct dns_survey *survey)
 {
+    for (size_t i = 0; i < survey->address_count; i++) {
+        const struct dns_address *address = &survey->addresses[i];
+        if (address->node != NULL && address->node->state == DNS_NODE_DOWN &&
+            is_cut_in_one_family(survey, address)) {
+            survey->doubted_family = address->addr.sa.sa_family;
+        }
+    }
     decide_family(survey, AF_INET);
     decide_family(survey, AF_INET6);
 }

@@ -132,8 +132,18 @@ static void add_answers(ldns_pkt *response, const struct question *question,
     }
 }
 
-static enum dns_result answer(const struct dns_table *table, const ldns_pkt *query,
-                              ldns_pkt *response, struct rng *rng)
+/* A query that arrives over the doubted family shows that this node's link works in it. */
+static bool is_withheld(const struct dns_table *table, const struct dns_request *request,
+                        ldns_rr_type type)
+{
+    sa_family_t doubted = table->doubted_family;
+    return doubted != AF_UNSPEC && doubted != request->family &&
+           (type == LDNS_RR_TYPE_ANY ||
+            type == (doubted == AF_INET ? LDNS_RR_TYPE_A : LDNS_RR_TYPE_AAAA));
+}
+
+static enum dns_result answer(const struct dns_table *table, const struct dns_request *request,
+                              const ldns_pkt *query, ldns_pkt *response, struct rng *rng)
 {
     const ldns_rr *asked = ldns_rr_list_rr(ldns_pkt_question(query), 0);
     struct question question = {.owner = ldns_rr_owner(asked), .type = ldns_rr_get_type(asked)};
@@ -155,8 +165,17 @@ static enum dns_result answer(const struct dns_table *table, const ldns_pkt *que
         ldns_pkt_set_rcode(response, LDNS_RCODE_REFUSED);
         return DNS_RESULT_REFUSED;
     }
+    /* SERVFAIL makes a resolver try another address. One that has only IPv4 may find none, and a
+     * failure for AAAA would then delay its clients or fail their whole lookup. */
+    bool withholds = is_withheld(table, request, question.type);
+    if (withholds && table->doubted_family == AF_INET) {
+        ldns_pkt_set_rcode(response, LDNS_RCODE_SERVFAIL);
+        return DNS_RESULT_REFUSED;
+    }
     ldns_pkt_set_aa(response, true);
-    add_answers(response, &question, zone, rng);
+    if (!withholds) {
+        add_answers(response, &question, zone, rng);
+    }
     if (ldns_pkt_ancount(response) > 0) {
         return DNS_RESULT_ANSWERED;
     }
@@ -216,7 +235,7 @@ enum dns_result dns_respond(const struct dns_table *table, const struct dns_requ
                ldns_wire2pkt(&query, bytes, request->len) != LDNS_STATUS_OK) {
         ldns_pkt_set_rcode(response, LDNS_RCODE_FORMERR);
     } else {
-        result = answer(table, query, response, rng);
+        result = answer(table, request, query, response, rng);
     }
     bool is_encoded = dns_packet_encode(response, out);
     if (!is_encoded || out->len > longest_response(request, query)) {

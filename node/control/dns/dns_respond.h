@@ -29,6 +29,7 @@ struct dns_request {
     const uint8_t *bytes;
     size_t len;
     bool is_tcp;
+    sa_family_t family; /* of the client */
     /* Over UDP, a response that is longer than the query by more than this is truncated. A
      * truncated response, and one with an error other than NXDOMAIN, is never longer. */
     size_t growth_max;

@@ -46,6 +46,7 @@ struct dns_connection {
     struct dns_server *server;
     struct stream *stream;
     struct cidr network;
+    sa_family_t family;
     size_t queries;
     size_t len;
     uint8_t input[LENGTH_BYTES + DNS_QUERY_MAX];
@@ -126,6 +127,7 @@ static void answer_datagram(struct dns_port *port, const struct datagram *query)
     const struct dns_request request = {
         .bytes = query->bytes,
         .len = query->len,
+        .family = addr_unmapped(&query->path.peer).sa.sa_family,
         .growth_max = dns_throttle_growth(server->throttle, allowance),
     };
     if (respond(server, &request)) {
@@ -175,7 +177,8 @@ static bool answer_message(struct dns_connection *connection)
     struct dns_server *server = connection->server;
     const struct dns_request request = {.bytes = connection->input + LENGTH_BYTES,
                                         .len = connection->len - LENGTH_BYTES,
-                                        .is_tcp = true};
+                                        .is_tcp = true,
+                                        .family = connection->family};
     connection->len = 0;
     connection->queries++;
     if (!respond(server, &request)) {
@@ -262,6 +265,7 @@ static void on_accept(void *owner, struct stream *stream)
     connection->server = server;
     connection->stream = stream;
     connection->network = dns_client_network(&peer);
+    connection->family = addr_unmapped(&peer).sa.sa_family;
     make_room(server, &connection->network);
     DL_APPEND(server->connections, connection);
     server->connection_count++;

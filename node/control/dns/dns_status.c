@@ -159,6 +159,12 @@ static void describe_delegation(const struct dns_zones *zones, const struct dns_
         status_warn(object, mem_printf("delegation: %s; skeinctl dns prints the records to create",
                                        delegation.reason));
     }
+    const char *objector = dns_delegation_objector(survey, object);
+    if (objector != NULL && delegation.state != DNS_DELEGATION_WRONG) {
+        status_warn(object, mem_printf("the node %s finds the delegation wrong; skeinctl problems "
+                                       "has the reason",
+                                       objector));
+    }
     dns_delegations_hasten(zones->delegations, spec->zone);
 }
 

@@ -171,8 +171,8 @@ static bool is_private(const struct addr *address)
 static void add_address(struct dns_survey *survey, struct dns_address address, bool is_probed)
 {
     const struct dns_node *node = address.node;
-    bool has_port = is_probed && node != NULL && node->fact != NULL &&
-                    dns_node_accepts_clients(node) && node->fact->port <= UINT16_MAX;
+    bool has_port =
+        is_probed && node != NULL && node->fact != NULL && node->fact->port <= UINT16_MAX;
     survey->has_public_server |=
         address.vip == NULL && node != NULL && node->can_be_server && address.is_public;
     address.addr = addr_unmapped(&address.addr);
@@ -197,16 +197,19 @@ static void collect_own_addresses(struct dns_survey *survey, const struct dns_no
         spec = spec_with_addresses(survey->control, node->name);
     }
     struct dns_address address = {.node = node, .is_public = true};
+    /* A member that gossip has lost may still be reachable in its other address family. */
+    bool is_probed = dns_node_accepts_clients(node) ||
+                     (node->state == DNS_NODE_DOWN && spec != NULL && spec->n_public_addresses > 1);
     for (size_t i = 0; spec != NULL && i < spec->n_public_addresses; i++) {
         const char *text = spec->public_addresses[i];
         if (addr_parse_ip(text, strlen(text), &address.addr) == RC_OK) {
-            add_address(survey, address, true);
+            add_address(survey, address, is_probed);
         }
     }
     address.addr = member_with_id(survey->control->core, node->id)->addr;
     if (spec == NULL && address.addr.sa.sa_family != AF_UNSPEC) {
         address.is_public = !is_private(&address.addr);
-        add_address(survey, address, true);
+        add_address(survey, address, is_probed);
     }
 }
 
@@ -234,7 +237,9 @@ static void collect_virtual_address(struct dns_survey *survey, const char *name)
         address.node = &survey->nodes[i];
         if (vips_is_held_by(control->vips, name, member_with_id(control->core, address.node->id))) {
             /* A probe of an anycast address would reach the node that sends it. */
-            add_address(survey, address, spec->mode != SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Anycast);
+            add_address(survey, address,
+                        dns_node_accepts_clients(address.node) &&
+                            spec->mode != SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Anycast);
         }
     }
 }

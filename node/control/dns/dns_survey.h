@@ -53,6 +53,7 @@ struct dns_address {
     const char *vip;             /* the name of a VirtualAddress, or NULL */
     bool is_public;
     enum dns_reach reach;
+    bool was_reached; /* by a node whose probes now fail */
 };
 
 struct dns_survey {
@@ -65,6 +66,8 @@ struct dns_survey {
     struct dns_address *addresses;
     size_t address_count;
     bool has_public_server; /* a node that can be a name server has a public address */
+    /* This node or a member that gossip has lost has a dead link in this family, or AF_UNSPEC. */
+    sa_family_t doubted_family;
 };
 
 /* ---- dns_survey.c ---- */
@@ -84,7 +87,7 @@ static inline bool dns_node_accepts_clients(const struct dns_node *node)
 /* Stands for an address and port in a fact. */
 uint32_t dns_probe_key(const struct addr *address);
 
-/* Sets `reach` of each address from the facts of the nodes. */
+/* Sets `reach` of each address, and `doubted_family`, from the facts of the nodes. */
 void dns_reach_decide(struct dns_survey *survey);
 
 /* ---- dns_select.c ---- */

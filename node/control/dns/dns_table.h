@@ -38,6 +38,7 @@ struct dns_zone {
 struct dns_table {
     struct dns_zone zones[DNS_ZONES_MAX];
     size_t count;
+    sa_family_t doubted_family; /* its addresses are given only to queries that arrive over it */
 };
 
 struct dns_table *dns_table_new(void);

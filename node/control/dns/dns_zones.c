@@ -80,6 +80,7 @@ static struct dns_table *build_table(const struct dns_zones *zones, const struct
                                      uint32_t *node_ttls)
 {
     struct dns_table *table = dns_table_new();
+    table->doubted_family = survey->doubted_family;
     for (size_t i = 0; i < survey->zone_count; i++) {
         const Skein__DnsZoneSpec *spec = dns_zone_spec(survey->zones[i]->message);
         uint32_t serial = (uint32_t)(hlc_wall_ms(survey->zones[i]->modified_hlc) / 1000);

@@ -264,12 +264,16 @@ def test_the_delegation_is_checked_at_the_parent(lab, cluster):
     try:
         network.publish(cluster[0].ctl("dns", ZONE).stdout)  # it is a zone file
         check("Wrong", "the node r2 does not answer at 203.0.113.2")
+        warns(cluster[1], "finds the delegation wrong")  # it cannot test its own port
     finally:
         cluster[1].block()
     check("Ok")
     await_answer(network.resolvers.values(), cluster)
     assert values(query(cluster[0].address, f"ns-r3.{ZONE}")) == [cluster[2].address]
     await_only(cluster[0], timeout=20)  # the other nodes check again without being asked
+    apply(cluster, node_object(cluster[1], publicAddresses=["192.0.2.200"]))  # a mistake, unlike an outage
+    network.publish(cluster[0].ctl("dns", ZONE).stdout)
+    check("Wrong", "192.0.2.200, which the other nodes cannot reach")
 
 
 def test_a_zone_takes_the_port_from_routes(cluster):

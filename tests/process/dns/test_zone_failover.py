@@ -5,6 +5,7 @@ import re
 import subprocess
 import time
 
+import dns.rcode
 import pytest
 import yaml
 
@@ -114,6 +115,7 @@ def test_a_dead_public_link_while_gossip_works(tmp_path, size):
         first.lose_public_link()
         await_answer([*others, network.resolver], others)
         await_problem(others[0], "DnsAddressUnreachable", "r1", "leave it out", severity="Warning")
+        assert "cannot reach" not in others[0].api.get("dnszones", "lb")["status"].get("delegationReason", "")
         assert {member["state"] for member in others[0].api.cluster()["members"]} == {"alive"}
 
         first.block("tcp dport 443")  # it gets queries, and must leave itself out
@@ -138,6 +140,29 @@ def test_two_nodes_cannot_tell_which_has_lost_ipv6(tmp_path):
         await_answer(cluster, [machine.address6 for machine in cluster], kind="AAAA")
         cluster[1].stop()
         assert "update the parent zone" in until(lambda: cluster[0].ctl("forget", "r2").stderr, "r2 is forgotten")
+
+
+def test_a_node_that_loses_the_family_of_gossip_keeps_its_dead_address_from_resolvers(tmp_path):
+    with one_site(tmp_path) as (_, cluster):
+        apply(cluster, zone(), {"kind": "Listener", "metadata": {"name": "six"},
+                                "spec": {"protocol": "Https", "ipv6": True}},
+              *(node_object(machine, publicAddresses=[machine.address, machine.address6]) for machine in cluster))
+        await_probes(cluster, "meta nfproto ipv6")
+        cut, *others = cluster
+        cut.block("iifname public meta nfproto ipv4", "oifname public meta nfproto ipv4")
+        await_problem(cut, "DnsNameFault", "lb", "r1 has lost IPv4")
+        for tcp in (False, True):
+            until(lambda: query(cut.address6, tcp=tcp).rcode() == dns.rcode.SERVFAIL, "it sends resolvers on")
+        await_answer([cut.address6], [cut.address6], kind="AAAA")
+        await_answer([machine.address6 for machine in others], others)
+
+        # A wrong diagnosis: its link works, and only the others are cut off.
+        cut.block("ip saddr 203.0.113.2-203.0.113.3", "ip daddr 203.0.113.2-203.0.113.3")
+        await_answer([cut], [cut])
+        for machine in others:
+            machine.lose_power()
+        await_answer([cut, cut.address6], [cut])
+        await_no_problem(cut, "DnsNameFault")
 
 
 def test_a_firewall_between_all_nodes_changes_no_answer(tmp_path):
