@@ -55,7 +55,8 @@ static int on_head(llhttp_t *parser)
     ASSERT(connection->id < REQUESTS_MAX);
     bool *has_arrived = &was_posted[connection->id][connection->endpoint == ENDPOINT_MIRROR];
     ASSERT(!*has_arrived);
-    *has_arrived = parser->method == HTTP_POST;
+    /* An endpoint that has sent its FIN only discards its input, so the node may repeat this. */
+    *has_arrived = parser->method == HTTP_POST && !connection->conduit.is_half_closed;
     connection->arrival = connection->conduit.half_closes ? 0 : ++arrivals;
     return 0;
 }
