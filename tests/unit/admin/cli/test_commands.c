@@ -444,11 +444,15 @@ static void test_forget(void **state)
 {
     (void)state;
     expect_request(200, "{\"forgotten\":\"r3\"}");
+    expect_request(200, "{\"items\":[{\"kind\":\"DnsZone\"}]}");
     assert_int_equal(run("forget r3"), CLI_OK);
+    assert_non_null(strstr(err_text, "update the parent zone"));
     assert_true(asked(0, "DELETE /v1/cluster/members/r3 "));
     memset(&script, 0, sizeof(script));
     expect_request(200, "{\"forgotten\":\"r3\"}");
+    expect_request(404, "{}"); /* an older node has no DnsZones */
     assert_int_equal(run("cluster forget r3"), CLI_OK);
+    assert_string_equal(err_text, "");
     assert_true(asked(0, "DELETE /v1/cluster/members/r3 "));
     assert_string_equal(out_text, "r3 is forgotten\n");
     memset(&script, 0, sizeof(script));
