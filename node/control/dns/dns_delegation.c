@@ -15,6 +15,7 @@
 
 enum {
     HASTENED_MS = 2000,
+    PROBE_LAG_MS = 3000, /* until the probes show an outage */
     HASTENED_OK_MS = 10000,
     RETRY_MS = 60 * 1000,
     INTERVAL_MS = 10 * 60 * 1000,
@@ -238,6 +239,28 @@ static bool is_reached_from_here(const struct dns_survey *survey, const struct d
     return false;
 }
 
+static struct dns_addresses reached_servers(const struct dns_survey *survey)
+{
+    struct dns_addresses servers = {0};
+    for (size_t i = 0; i < survey->address_count; i++) {
+        const struct addr address = server_address(&survey->addresses[i]);
+        if (is_reached_from_here(survey, &survey->addresses[i])) {
+            dns_addresses_add(&servers, &address);
+        }
+    }
+    return servers;
+}
+
+static bool has_lost_server(const struct dns_parent_check *check, const struct dns_survey *survey)
+{
+    const struct dns_addresses reached = reached_servers(survey);
+    bool has_lost_one = false;
+    for (size_t i = 0; i < check->nodes.count; i++) {
+        has_lost_one |= !dns_addresses_have(&reached, &check->nodes.items[i]);
+    }
+    return has_lost_one;
+}
+
 static void begin(struct dns_delegations *delegations, const struct dns_survey *survey,
                   const struct object *zone)
 {
@@ -251,12 +274,7 @@ static void begin(struct dns_delegations *delegations, const struct dns_survey *
             dns_addresses_add(&check->resolvers, &address);
         }
     }
-    for (size_t i = 0; i < survey->address_count; i++) {
-        const struct addr address = server_address(&survey->addresses[i]);
-        if (is_reached_from_here(survey, &survey->addresses[i])) {
-            dns_addresses_add(&check->nodes, &address);
-        }
-    }
+    check->nodes = reached_servers(survey);
     delegations->running = (struct zone_result){.check = check, .revision = zone->modified_hlc};
     delegations->is_done = false;
     if (pthread_create(&delegations->thread, NULL, run, delegations) != 0) {
@@ -264,11 +282,23 @@ static void begin(struct dns_delegations *delegations, const struct dns_survey *
     }
 }
 
+/* Queries that failed because a node became unreachable say nothing about the delegation. */
 static void collect(struct dns_delegations *delegations, const struct dns_survey *survey)
 {
+    if (delegations->running.checked_ms == 0) {
+        delegations->running.checked_ms = time_mono_ms();
+    }
     struct zone_result done = delegations->running;
+    bool has_failed_query = done.check->silent.count > 0 || done.check->is_unresolvable;
+    if (has_failed_query && time_mono_ms() < done.checked_ms + PROBE_LAG_MS) {
+        return;
+    }
     (void)pthread_join(delegations->thread, NULL);
     delegations->running.check = NULL;
+    if (has_failed_query && has_lost_server(done.check, survey)) {
+        mem_free(done.check); /* the check is still due */
+        return;
+    }
     done.checked_ms = time_mono_ms();
     done.checked_wall_ms = time_wall_ms();
     struct zone_result *slot = find_result(delegations, done.check->zone);

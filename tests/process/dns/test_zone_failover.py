@@ -112,10 +112,12 @@ def test_a_dead_public_link_while_gossip_works(tmp_path, size):
         network.delegate(cluster[0])
         first, *others = cluster
         await_probes(cluster)
+        await_delegation(others[0])
         first.lose_public_link()
+        shorten_ttl(others[0])  # this starts a check of the delegation, before the probes have failed
         await_answer([*others, network.resolver], others)
         await_problem(others[0], "DnsAddressUnreachable", "r1", "leave it out", severity="Warning")
-        assert "cannot reach" not in others[0].api.get("dnszones", "lb")["status"].get("delegationReason", "")
+        assert "Delegation: Ok" in others[0].ctl("dns").stdout, "an outage is no fault of the delegation"
         assert {member["state"] for member in others[0].api.cluster()["members"]} == {"alive"}
 
         first.block("tcp dport 443")  # it gets queries, and must leave itself out
