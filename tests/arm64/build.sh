@@ -11,6 +11,8 @@ cd "$(dirname "$0")/../.."
 work=$PWD/build/arm64
 sysroot=$work/sysroot
 libs=$sysroot/usr/lib/aarch64-linux-gnu
+# The cross compiler has its own copy of the C library's headers, which can be older than the sysroot's.
+headers="-isystem $sysroot/usr/include/aarch64-linux-gnu -isystem $sysroot/usr/include"
 mapfile -t libraries < <(printf '%s\n' "${packages_build[@]}" | grep -e '-dev$')
 
 make_sysroot() {
@@ -41,6 +43,7 @@ export PKG_CONFIG_SYSROOT_DIR=$sysroot PKG_CONFIG_LIBDIR=$libs/pkgconfig:$sysroo
 cmake -S . -B "$work/build" -G Ninja --log-level=WARNING -DCMAKE_SYSTEM_NAME=Linux \
     -DCMAKE_SYSTEM_PROCESSOR=aarch64 -DCMAKE_C_COMPILER=aarch64-linux-gnu-gcc -DCMAKE_SYSROOT="$sysroot" \
     -DCMAKE_BUILD_TYPE=Debug -DCMAKE_C_FLAGS_DEBUG=-O1 -DSKEIN_TESTS=OFF -DSKEIN_WERROR=ON \
+    -DCMAKE_C_FLAGS="$headers" -DCMAKE_CXX_FLAGS="$headers" \
     -DCMAKE_EXE_LINKER_FLAGS="-B$libs -Wl,-rpath-link,$libs" -DCMAKE_SKIP_RPATH=ON \
     -DCMAKE_CXX_COMPILER=aarch64-linux-gnu-g++ -DCMAKE_FIND_ROOT_PATH_MODE_PROGRAM=NEVER
 cmake --build "$work/build" -j "$(nproc)" --target skeind skeinctl skein-kube skein-waf -- --quiet -k 0
