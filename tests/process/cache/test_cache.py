@@ -101,7 +101,11 @@ def test_a_range_that_misses_fetches_the_whole_response_if_it_fits(site, limit, 
         return response(LARGE[:100], FRESH)
 
     host = site.serve(respond, cache={"objectBytes": limit})
-    first, second = host.get("/", "Range: bytes=2-3"), host.get("/", "Range: bytes=2-3")
+    first = host.get("/", "Range: bytes=2-3")
+    if is_stored:
+        until(lambda: len(host.seen) == 2, "the node fetches the whole response")
+        assert host.get().body == LARGE[:100]  # this waits for the end of that fetch
+    second = host.get("/", "Range: bytes=2-3")
     assert first.body == second.body == LARGE[2:4]
     assert ("fwd-status" not in second.cache) == is_stored
     assert ["range" in request.fields for request in host.seen] == [True, not is_stored]
