@@ -60,7 +60,7 @@ static bool share_site(const struct decision *decision, const struct dns_node *a
 static bool is_probed(const struct decision *decision, const struct dns_address *address)
 {
     return address->addr.sa.sa_family == decision->family && addr_port(&address->addr) != 0 &&
-           dns_node_accepts_clients(address->node);
+           address->node != NULL && dns_node_accepts_clients(address->node);
 }
 
 /* Nodes of one site may reach each other while the site's uplink is down. */
