@@ -15,7 +15,7 @@
 
 /* A label with the name of the import. An import without a name sets it as an annotation. */
 #define IMPORT_LABEL     "skein.dev/import"
-#define NEEDS_ANNOTATION "skein.dev/needs-settings" /* limits.FIELD=LEAST, separated by commas */
+#define NEEDS_ANNOTATION "skein.dev/needs-settings" /* GROUP.FIELD=LEAST, separated by commas */
 
 /* An import that lacks something. The value is a prefix and a hash of the causes. */
 #define INCOMPLETE_ANNOTATION   "skein.dev/incomplete"

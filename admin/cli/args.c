@@ -366,7 +366,7 @@ static int set_option(struct args *args, const struct option_row *row, const cha
         return set_ack_timeout(args, value, err);
     }
     if (row->bit == OPTION_ACCEPT) {
-        return warning_kinds_parse(value, &args->accepted_warnings, err);
+        return add_text(args->accepted, ARGS_ACCEPTED_MAX, &args->accepted_count, row, value, err);
     }
     if (row->bit == OPTION_OUTPUT) {
         return set_output(args, value, err);
@@ -509,8 +509,7 @@ int args_parse(int argc, char **argv, struct args *ret_args, struct err_info *er
     return RC_OK;
 }
 
-int args_check(const struct args *args, option_set accepted, const char *command,
-               struct err_info *err)
+int args_check(struct args *args, option_set accepted, const char *command, struct err_info *err)
 {
     option_set wrong = args->given & ~accepted;
     for (size_t i = 0; i < ARRAY_LEN(option_rows); i++) {
@@ -523,6 +522,14 @@ int args_check(const struct args *args, option_set accepted, const char *command
                              advice)
                    : err_set(err, RC_INVALID, "%s is not an option of \"%s\"; see skeinctl help %s",
                              name, command, command);
+    }
+    if (strcmp(command, "import") == 0) { /* it has its own kinds, and they imply --strict */
+        return RC_OK;
+    }
+    for (size_t i = 0; i < args->accepted_count; i++) {
+        if (warning_kinds_parse(args->accepted[i], &args->accepted_warnings, err) != RC_OK) {
+            return RC_INVALID;
+        }
     }
     if ((args->given & OPTIONS_STRICT) == OPTION_ACCEPT) {
         return err_set(err, RC_INVALID, "--accept needs --strict");

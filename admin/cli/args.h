@@ -16,6 +16,7 @@ enum {
     ARGS_FILES_MAX = 256,
     ARGS_HEADERS_MAX = 100,
     ARGS_DIRS_MAX = 16,
+    ARGS_ACCEPTED_MAX = 256,
     ARGS_MAPPINGS_MAX = 16,
     ARGS_PURGES_MAX = 1024,
 };
@@ -201,7 +202,9 @@ struct args {
     uint64_t ack_timeout_ms; /* 0: not given */
     const char *ack;
     const char *guard;
-    uint32_t accepted_warnings; /* see warning_kinds_parse */
+    const char *accepted[ARGS_ACCEPTED_MAX]; /* the values of --accept */
+    size_t accepted_count;
+    uint32_t accepted_warnings; /* the same as bits, except for import; see args_check */
     const char *out;
     const char *since;
     const char *to;
@@ -278,8 +281,9 @@ MUST_CHECK int args_parse(int argc, char **argv, struct args *ret_args, struct e
 /* Returns RC_INVALID with a text about `unknown_option` that suggests only an accepted option. */
 int args_refuse_unknown(const struct args *args, option_set accepted, struct err_info *err);
 
-/* RC_INVALID, naming the option, unless every option given is among the accepted. */
-MUST_CHECK int args_check(const struct args *args, option_set accepted, const char *command,
+/* RC_INVALID, naming the option, unless every option given is among the accepted. It also
+ * reads the kinds of warnings in --accept. */
+MUST_CHECK int args_check(struct args *args, option_set accepted, const char *command,
                           struct err_info *err);
 
 /* The accepted options by index, as "--name"; NULL: there are no more. */

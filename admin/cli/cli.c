@@ -161,7 +161,7 @@ const struct command commands[] = {
      OPTION_SOURCE | OPTION_OUTPUT, 0, 1, cmd_bans, NULL},
     {"import", HELP_IMPORT, "-f FILE", "Translate another router's configuration into a manifest.",
      OPTION_FILE | OPTION_DOMAIN | OPTION_FILES_FROM | OPTION_WAF_BACKEND | OPTION_STREAM_MAPS |
-         OPTION_ALLOW_DIR | OPTION_ACME | OPTION_STRICT | OPTION_NAME | OPTION_NAMESPACE |
+         OPTION_ALLOW_DIR | OPTION_ACME | OPTIONS_STRICT | OPTION_NAME | OPTION_NAMESPACE |
          OPTION_OUTPUT,
      0, 0, cmd_import,
      "Reads nginx.conf, haproxy.cfg, and Kubernetes and OpenShift objects. "

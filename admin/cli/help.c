@@ -68,7 +68,10 @@ static const struct special_option {
     {"import", OPTION_NAME, "--name NAME",
      "Name of the import. Its objects get it as a label, so that a later import can replace them."},
     {"import", OPTION_STRICT, "--strict",
-     "Report every difference that a client can see as an error."},
+     "Translate as exactly as possible, and fail on every difference that a client can see."},
+    {"import", OPTION_ACCEPT, "--accept KIND",
+     "Only print the differences of this kind, such as `timeouts`. Implies `--strict`. Repeat the "
+     "option or use commas for several kinds."},
     {"import", OPTION_ACME, "--acme", "Let the CA in Settings renew the hosts' certificates."},
     {"export", OPTION_NAMESPACE, "-n, --namespace NAMESPACE",
      "Export only this namespace. Default: all."},

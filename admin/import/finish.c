@@ -6,6 +6,8 @@
 #include "node/base/hash.h"
 #include "proto/codec/json_path.h"
 
+#include <stdlib.h>
+
 enum { SHARED_ALIASES_MAX = 64, SHARED_BYTES_MAX = 2 << 20 }; /* half of what a node compiles */
 
 /* The names of a server can differ in some routes, and still share the others. */
@@ -146,6 +148,20 @@ static void mark_incomplete(struct import *import)
     }
 }
 
+/* Sorted, so that the limits come first: a node of version 0.5 reads no further. */
+static const char *list_needs(struct import *import)
+{
+    char *sorted = json_dumps(import->needs, JSON_SORT_KEYS);
+    json_t *needs = draft_keep(import->draft, json_loads(sorted, 0, NULL));
+    free(sorted);
+    const char *list = "";
+    for (void *at = json_object_iter(needs); at != NULL; at = json_object_iter_next(needs, at)) {
+        list = draft_printf(import->draft, "%s,%s=%s", list, json_object_iter_key(at),
+                            text_of(json_object_iter_value(at)));
+    }
+    return list;
+}
+
 void import_finish(struct import *import)
 {
     if (import->uses_acme) {
@@ -155,12 +171,7 @@ void import_finish(struct import *import)
         arrange(import);
     }
     mark_incomplete(import);
-    const char *needs = "";
-    for (void *at = json_object_iter(import->needs); at != NULL;
-         at = json_object_iter_next(import->needs, at)) {
-        needs = draft_printf(import->draft, "%s,%s=%lld", needs, json_object_iter_key(at),
-                             json_integer_value(json_object_iter_value(at)));
-    }
+    const char *needs = list_needs(import);
     for (size_t i = 0; *needs != '\0' && i < json_array_size(import->objects); i++) {
         json_t *object = json_array_get(import->objects, i);
         if (text_at_is(object, "kind", "Route")) {

@@ -3,7 +3,6 @@
  */
 #include "admin/import/output.h"
 
-#include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
 #include "proto/codec/json.h"
@@ -13,10 +12,7 @@
 #include "proto/fault.h"
 
 #include <ctype.h>
-#include <stdarg.h>
 #include <string.h>
-
-enum { NOTE_SIZE = 700 };
 
 void import_init(struct import *import, const char *domain, const char *namespace_)
 {
@@ -38,18 +34,13 @@ void import_deinit(struct import *import)
     json_decref(import->objects);
     json_decref(import->notes);
     json_decref(import->ids);
+    json_decref(import->settings);
     json_decref(import->needs);
     json_decref(import->emitted);
     json_decref(import->sources);
     json_decref(import->sites);
     draft_release(import->draft);
     mem_free(import->draft);
-}
-
-void import_need_setting(struct import *import, const char *field, json_int_t least)
-{
-    json_int_t before = json_integer_value(json_object_get(import->needs, field));
-    (void)json_object_set_new(import->needs, field, json_integer(MAX(before, least)));
 }
 
 static bool starts_section(const char *line, size_t len)
@@ -198,29 +189,6 @@ json_t *import_file_text(const char *bytes, size_t len)
     return value;
 }
 
-void import_note(struct import *import, enum import_level level, struct import_place place,
-                 const char *fmt, ...)
-{
-    char text[NOTE_SIZE];
-    va_list args;
-    va_start(args, fmt);
-    (void)vsnprintf(text, sizeof(text), fmt, args);
-    va_end(args);
-    if (import->is_strict && level != IMPORT_NOTE) {
-        level = IMPORT_ERROR;
-    } else if (level == IMPORT_DIFFERENCE) {
-        level = IMPORT_NOTE;
-    }
-    const char *label = level == IMPORT_ERROR ? "error" : "note";
-    char *line = place.line > 0 ? mem_printf("%s:%zu: %s: %s", place.file, place.line, label, text)
-                                : mem_printf("%s: %s: %s", place.file, label, text);
-    utf8_clean(line);
-    uint32_t hash = level != IMPORT_NOTE ? (uint32_t)hash_sip64(0, 0, text, strlen(text)) : 0;
-    (void)json_object_set_new(import->notes, line, json_integer(hash));
-    mem_free(line);
-    import->errors += level == IMPORT_ERROR;
-}
-
 json_t *import_object(const char *kind, const char *namespace_, const char *name, json_t *spec)
 {
     return json_pack("{ss s{ss* ss} so}", "kind", kind, "metadata", "namespace", namespace_, "name",
@@ -305,6 +273,7 @@ bool import_emit(struct import *import, struct import_place place, json_t *docum
                     faults.items[i].path, faults.items[i].text);
     }
     bool valid = !faults_any(&faults);
+    import->invalid += !valid;
     if (valid) {
         (void)json_object_set_new(import->ids, id, json_integer(1));
         (void)json_array_append(import->objects, document);
@@ -368,7 +337,7 @@ void import_add_ipv6(struct import *import, struct import_place place, bool tls)
     struct draft *draft = import->draft;
     const char *own = tls ? "https" : "http";
     if (!import->is_strict) {
-        import_note(import, IMPORT_DIFFERENCE, place,
+        import_note(import, IMPORT_LISTENERS, place,
                     "IPv6 is served only if listen.%s of each node has an IPv6 address; --strict "
                     "adds a Listener for it",
                     own);

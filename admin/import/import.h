@@ -6,7 +6,7 @@
 #ifndef SKEIN_ADMIN_IMPORT_IMPORT_H
 #define SKEIN_ADMIN_IMPORT_IMPORT_H
 
-#include "node/base/defs.h"
+#include "node/base/errors.h"
 
 #include <jansson.h>
 
@@ -18,11 +18,36 @@ enum {
     IMPORT_OWN_NAME_MAX = 32,      /* bytes of import.name */
 };
 
-enum import_level {
-    IMPORT_NOTE,           /* approximated or left out; routing and access rules are kept */
-    IMPORT_ERROR,          /* a routing or access rule is not kept */
-    IMPORT_DIFFERENCE,     /* a client can see it: an error with --strict, else a note as in 0.4 */
-    IMPORT_NO_CERTIFICATE, /* the same, and apply lets the import remove no certificate */
+/* What a message reports. notes.c decides from it whether the message is a note or an error. */
+enum import_kind {
+    IMPORT_NOTE,  /* no difference: advice, or what the import has read */
+    IMPORT_ERROR, /* invalid input, or a routing or access rule is not kept */
+    /* Differences that --strict accepts. */
+    IMPORT_APPROXIMATION, /* the same purpose by other means, such as another hash */
+    IMPORT_TUNING,        /* a line on performance, logs or statistics is left out */
+    IMPORT_SETTINGS,      /* the translation needs a setting of the nodes or of the cluster */
+    /* Differences that a client or an endpoint can see. */
+    IMPORT_ACCESS,      /* more requests are refused, or in another way; never fewer */
+    IMPORT_ARGUMENT,    /* a word of a translated line has no effect */
+    IMPORT_BALANCING,   /* another endpoint of the Backend is chosen */
+    IMPORT_CACHE,       /* other responses are stored, or none */
+    IMPORT_CERTIFICATE, /* one is missing; apply then lets the import remove no certificate */
+    IMPORT_DNS,
+    IMPORT_EMPTY_FILE,
+    IMPORT_ERROR_PAGE,
+    IMPORT_HEADERS,
+    IMPORT_HEALTH,
+    IMPORT_LIMITS,
+    IMPORT_LISTENERS,
+    IMPORT_PROTOCOL, /* HTTP versions, compression and the strictness of the parser */
+    IMPORT_RETRIES,
+    IMPORT_ROUTING, /* a condition or a rewrite gives another result for unusual requests */
+    IMPORT_TIMEOUTS,
+    IMPORT_TLS,
+    IMPORT_DIFFERENCE,        /* being replaced by the other kinds */
+    IMPORT_STATUS,            /* another status or body; also an error with --name */
+    IMPORT_KUBERNETES_OPTION, /* a field or annotation is changed or ignored; an error by default */
+    IMPORT_KINDS,
 };
 
 enum import_format {
@@ -46,14 +71,17 @@ struct import {
     const char *waf_backend; /* NAMESPACE/NAME of the Backend of skein-waf, or NULL */
     const char *tcp_services, *udp_services; /* the same for these ConfigMaps of ingress-nginx */
     json_t *objects;                         /* array of validated manifest documents */
-    json_t *notes;   /* "FILE:LINE: note: TEXT" in order, to a hash of TEXT or 0 for IMPORT_NOTE */
-    json_t *ids;     /* its keys are "Kind/namespace/name" of the objects */
-    json_t *needs;   /* fields of Settings, to the least value that the input needs */
-    json_t *emitted; /* what import_add_once was given, to the name of its object */
-    json_t *sources; /* the address of a document to "FILE:LINE" */
-    json_t *sites;   /* the name of a Route of nginx or HAProxy to its site */
+    json_t *notes;    /* "FILE:LINE: note: TEXT [KIND]" in order, to a hash of a gap's TEXT or 0 */
+    json_t *ids;      /* its keys are "Kind/namespace/name" of the objects */
+    json_t *settings; /* the spec of the Settings in the input, or NULL */
+    json_t *needs;    /* fields of Settings, to the least value that the input needs */
+    json_t *emitted;  /* what import_add_once was given, to the name of its object */
+    json_t *sources;  /* the address of a document to "FILE:LINE" */
+    json_t *sites;    /* the name of a Route of nginx or HAProxy to its site */
     struct draft *draft; /* the memory of the output side, which has no work limit */
     size_t errors;
+    size_t invalid; /* objects that a translator made, and that the validation refused */
+    uint32_t accepted, refused; /* a bit for each kind in --accept, and for each with an error */
     bool uses_acme;
     bool is_strict;
 };
@@ -82,8 +110,12 @@ enum import_format import_detect(const char *text, size_t len);
  * may have another encoding. */
 json_t *import_file_text(const char *bytes, size_t len);
 
+/* Applies a value of --accept, which is a list with commas and implies --strict. RC_INVALID. */
+MUST_CHECK int import_accept(struct import *import, const char *names, struct err_info *err);
+const char *import_kind_name(enum import_kind kind); /* NULL if it cannot be accepted */
+
 /* Records one line of text. Repeated notes are kept once. */
-void import_note(struct import *import, enum import_level level, struct import_place place,
+void import_note(struct import *import, enum import_kind kind, struct import_place place,
                  const char *fmt, ...) PRINTF_LIKE(4, 5);
 
 /* A new manifest document. Takes the reference to spec. namespace_ is NULL for cluster-wide kinds.
@@ -128,8 +160,10 @@ const char *import_plain_name(struct import *import, const char *kind, const cha
 const char *import_name(struct import *import, const char *kind, const char *namespace_,
                         const char *text, char out[IMPORT_NAME_SIZE]);
 
-/* Records that a numeric field of Settings, such as "limits.headerBytes", needs this value. */
-void import_need_setting(struct import *import, const char *field, json_int_t least);
+/* Asks for a field of Settings, such as "timeouts.clientHeader", unless the input has the value.
+ * `least` is a number, a duration or "true", and is above the field's default. */
+void import_need_setting(struct import *import, struct import_place place, const char *field,
+                         const char *least);
 
 struct faults;
 void import_validate(const json_t *document, struct faults *faults);

@@ -8,6 +8,7 @@
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 #include "proto/managed.h"
+#include "proto/needs.h"
 #include "proto/selector.h"
 #include "proto/validate/listener.h"
 #include "proto/validate/port_route.h"
@@ -423,26 +424,16 @@ static json_t *find_missing_setting(const struct import_check *check, const char
     const struct object_message *message = stored != NULL ? stored->message : NULL;
     message = request != NULL ? request->message : message;
     json_t *settings = message != NULL ? message_to_json(message->spec) : NULL;
-    char patch[KEY_SIZE] = "";
-    char field[32];
-    char digits[10];
-    int len = 0;
-    for (; sscanf(needs, "limits.%31[A-Za-z]=%9[0-9]%n", field, digits, &len) == 2;
-         needs += len + (needs[len] == ',')) {
-        size_t used = strlen(patch);
-        if (integer_at(value_at(settings, "limits"), field) <
-            decimal_parse(digits, strlen(digits), INT32_MAX)) {
-            (void)snprintf(patch + used, sizeof(patch) - used, "%s%s: %s", used > 0 ? ", " : "",
-                           field, digits);
-        }
-    }
+    char *patch = needs_patch(needs, settings);
+    json_t *sentence =
+        patch != NULL ? json_sprintf("the imported configuration needs Settings that this cluster "
+                                     "lacks; raise them with: skeinctl patch settings default -p "
+                                     "'{spec: {%s}}'",
+                                     patch)
+                      : NULL;
+    mem_free(patch);
     json_decref(settings);
-    return *patch == '\0'
-               ? NULL
-               : json_sprintf("the imported configuration accepts requests that this cluster's "
-                              "limits refuse; raise them with: skeinctl patch settings default -p "
-                              "'{spec: {limits: {%s}}}'",
-                              patch);
+    return sentence;
 }
 
 /* Whether `port` is the same port as `all`, or that port of one address. */

@@ -3,7 +3,7 @@
  * Any haproxy.cfg gives objects or a note, and no note can control the terminal.
  */
 #include "admin/import/haproxy/haproxy.h"
-#include "node/base/check.h"
+#include "tests/fuzz/import_result.h"
 
 #include <string.h>
 
@@ -28,10 +28,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     import_haproxy(&import, &source, 1);
     import_finish(&import);
     ASSERT(json_array_size(import.objects) + json_object_size(import.notes) > 0);
-    for (void *at = json_object_iter(import.notes); at != NULL;
-         at = json_object_iter_next(import.notes, at)) {
-        ASSERT(strpbrk(json_object_iter_key(at), "\033\r\n") == NULL);
-    }
+    check_import_result(&import);
     import_deinit(&import);
     return 0;
 }

@@ -11,6 +11,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "proto/codec/manifest.h"
+#include "tests/fuzz/import_result.h"
 
 #include <string.h>
 
@@ -181,10 +182,7 @@ static void run_import(const char *text, size_t len)
     }
     kube_free(kube);
     import_finish(&import);
-    for (void *at = json_object_iter(import.notes); at != NULL;
-         at = json_object_iter_next(import.notes, at)) {
-        ASSERT(strpbrk(json_object_iter_key(at), "\033\r\n") == NULL);
-    }
+    check_import_result(&import);
     import_deinit(&import);
 }
 

@@ -6,7 +6,7 @@
  * and a glob reads all but the sources.
  */
 #include "admin/import/nginx/nginx.h"
-#include "node/base/check.h"
+#include "tests/fuzz/import_result.h"
 
 #include <string.h>
 
@@ -64,11 +64,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                  (struct nginx_remainder){size % 4 == 0 ? NULL : "files.test",
                                           size % 4 == 1 ? 0 : 8443, size % 4 == 3});
     import_finish(&import);
-    for (void *at = json_object_iter(import.notes); at != NULL;
-         at = json_object_iter_next(import.notes, at)) {
-        ASSERT(strpbrk(json_object_iter_key(at), "\033\r\n") == NULL);
-    }
-    ASSERT(import.errors == 0 || json_object_size(import.notes) > 0);
+    check_import_result(&import);
     import_deinit(&import);
     return 0;
 }

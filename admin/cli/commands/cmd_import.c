@@ -323,7 +323,7 @@ static void translate_haproxy(struct import_run *run)
         json_t *files = ((const struct reader *)run->haproxy[i].inputs.ctx)->unreadable;
         for (void *at = json_object_iter(files); at != NULL;
              at = json_object_iter_next(files, at)) {
-            import_note(&run->import, IMPORT_NO_CERTIFICATE,
+            import_note(&run->import, IMPORT_CERTIFICATE,
                         (struct import_place){run->haproxy[i].file, 0}, "%s cannot be read: %s",
                         json_object_iter_key(at), json_string_value(json_object_iter_value(at)));
         }
@@ -371,8 +371,8 @@ static void translate(struct import_run *run, const char *path, const char *text
         run->unreadable = true;
     } else if ((format == IMPORT_UNKNOWN || format == IMPORT_CADDY) && is_utf8 && may_skip) {
         import_note(&run->import, IMPORT_NOTE, place, "skipped: not a known format");
-    } else if (len == 0 && run->import.is_strict) {
-        import_note(&run->import, IMPORT_ERROR, place,
+    } else if (len == 0) {
+        import_note(&run->import, IMPORT_EMPTY_FILE, place,
                     "the file is empty; if that is intended, remove it or write a comment in it");
     } else if (format == IMPORT_UNKNOWN) {
         import_note(&run->import, IMPORT_ERROR, place, "%s",
@@ -484,6 +484,25 @@ static void print_yaml(struct cli *cli, const struct import *import)
     }
 }
 
+/* Names --accept only if it would make the import complete. */
+static int refuse(struct cli *cli, const struct import *import)
+{
+    const char *names = "";
+    for (enum import_kind kind = 0; kind < IMPORT_KINDS; kind++) {
+        if ((import->refused >> kind & 1) == 0) {
+            continue;
+        }
+        if (import_kind_name(kind) == NULL) {
+            return cli_fail(cli, CLI_REFUSED, "the import is incomplete; see the errors above");
+        }
+        names = draft_printf(import->draft, "%s,%s", names, import_kind_name(kind));
+    }
+    return cli_fail(cli, CLI_REFUSED,
+                    "the import is incomplete; see the errors above. To keep these "
+                    "differences, add --accept %s",
+                    names + 1);
+}
+
 static int print_result(struct cli *cli, const struct import *import)
 {
     size_t count = json_array_size(import->objects);
@@ -497,7 +516,7 @@ static int print_result(struct cli *cli, const struct import *import)
         fprintf(cli->err, "%s\n", json_object_iter_key(note));
     }
     if (import->errors > 0) {
-        return cli_fail(cli, CLI_REFUSED, "the import is incomplete; see the errors above");
+        return refuse(cli, import);
     }
     return count > 0 ? CLI_OK : cli_fail(cli, CLI_REFUSED, "the input has no routes");
 }
@@ -613,6 +632,12 @@ int cmd_import(struct cli *cli)
     run.import.udp_services = cli->args.udp_services;
     run.kube = kube_new(&run.import);
     int code = allow_folders(&run);
+    for (size_t i = 0; i < cli->args.accepted_count && code == CLI_OK; i++) {
+        struct err_info err = {0};
+        if (import_accept(&run.import, cli->args.accepted[i], &err) != RC_OK) {
+            code = cli_fail(cli, CLI_USAGE, "--accept: %s", err.text);
+        }
+    }
     for (size_t i = 0; i < cli->args.file_count && code == CLI_OK; i++) {
         const char *path = cli->args.files[i];
         code = cli_is_folder(path) ? read_folder(&run, path) : read_file(&run, path, false);

@@ -227,7 +227,7 @@ static void add_certificates(struct frontends *all, struct bind *bind, const cha
     json_t *found = hap_certificates(config, bind->line, below(config, all->crt_base, path));
     if (json_array_size(found) == 0) {
         bind->lacks_certificate = true;
-        import_note(config->import, IMPORT_NO_CERTIFICATE, PLACE(config, bind->line),
+        import_note(config->import, IMPORT_CERTIFICATE, PLACE(config, bind->line),
                     "%s is not beside this file; add it with skeinctl create certificate", path);
     }
     bind->by_name |= filters.count > 0 || !json_equal(tls, bind->entry.tls);

@@ -193,9 +193,7 @@ static inline const char *word(const struct line *line, size_t idx)
 
 /* The same in a status or a body, which is also an error with --name. */
 #define DIFFERS(config, at, ...)                                                                   \
-    import_note((config)->import,                                                                  \
-                (config)->import->name != NULL ? IMPORT_ERROR : IMPORT_DIFFERENCE,                 \
-                PLACE(config, at), __VA_ARGS__)
+    import_note((config)->import, IMPORT_STATUS, PLACE(config, at), __VA_ARGS__)
 
 #define hap_spend(config, work)        draft_spend(&(config)->draft, work)
 #define hap_new(config, size)          draft_new(&(config)->draft, size)

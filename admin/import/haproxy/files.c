@@ -90,7 +90,7 @@ json_t *hap_certificates(struct config *config, const struct line *line, const c
             key = text != NULL ? text : "";
         }
         if (*chain != '\0' && *key == '\0') {
-            import_note(config->import, IMPORT_NO_CERTIFICATE, PLACE(config, line),
+            import_note(config->import, IMPORT_CERTIFICATE, PLACE(config, line),
                         "%s is left out, because its key was not found", basename(file));
         }
         if (*chain != '\0' && *key != '\0' && json_object_get(config->certificates, file) == NULL) {

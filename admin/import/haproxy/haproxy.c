@@ -32,7 +32,8 @@ static void read_limit(struct config *config, struct line *line)
                                                                    : 0);
     for (size_t i = 0; i < ARRAY_LEN(limits); i++) {
         if (same(word(line, 0), limits[i].keyword) && value > limits[i].usual) {
-            import_need_setting(config->import, limits[i].field, MIN(value, limits[i].most));
+            import_need_setting(config->import, PLACE(config, line), limits[i].field,
+                                hap_printf(config, "%ld", MIN(value, limits[i].most)));
             line->used = true;
         }
         if (same(word(line, 0), limits[i].keyword) && value > limits[i].most) {
@@ -176,7 +177,7 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
     config.networks = hap_keep(&config, json_object());
     config.userlists = hap_keep(&config, json_object());
     size_t before = json_array_size(import->objects);
-    size_t errors = import->errors;
+    const struct import counts = *import;
     json_t *notes = hap_keep(&config, json_copy(import->notes));
     json_t *ids = hap_keep(&config, json_deep_copy(import->ids));
     if (parse_group(&config, &group, count)) {
@@ -184,7 +185,9 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
     }
     if (config.draft.budget == 0 && form != ONE_TABLE) {
         import_truncate(import, before);
-        import->errors = errors;
+        import->errors = counts.errors;
+        import->invalid = counts.invalid;
+        import->refused = counts.refused;
         json_decref(import->notes);
         json_decref(import->ids);
         import->notes = json_incref(notes);

@@ -151,9 +151,9 @@ enum kube_outcome {
     KUBE_ERROR,
     KUBE_BLOCK, /* an error that also sets source->blocked */
     /* The controller reports these two as notes and keeps serving. */
-    KUBE_CHANGED,        /* in an import, KUBE_ERROR */
+    KUBE_CHANGED,        /* in an import, an error that --accept can accept */
     KUBE_UNKNOWN,        /* in an import, KUBE_BLOCK */
-    KUBE_NO_CERTIFICATE, /* only in an import: IMPORT_NO_CERTIFICATE */
+    KUBE_NO_CERTIFICATE, /* only in an import: IMPORT_CERTIFICATE */
 };
 /* Adds a note to the import, or a problem to the source's status. reason may be NULL. */
 void kube_report_as(struct source *source, const char *reason, enum kube_outcome outcome,

@@ -167,12 +167,14 @@ void kube_report_as(struct source *source, const char *reason, enum kube_outcome
 {
     static const char *const reasons[] = {
         "Approximated", "Unsupported", "Invalid", [KUBE_NO_CERTIFICATE] = "InvalidCertificateRef"};
-    if (outcome == KUBE_CHANGED || outcome == KUBE_UNKNOWN) {
-        outcome = source->kube->live        ? KUBE_NOTE
-                  : outcome == KUBE_CHANGED ? KUBE_ERROR
-                                            : KUBE_BLOCK;
+    static const enum import_kind import_kinds[] = {
+        [KUBE_NOTE] = IMPORT_APPROXIMATION, [KUBE_ERROR] = IMPORT_ERROR,
+        [KUBE_BLOCK] = IMPORT_ERROR,        [KUBE_CHANGED] = IMPORT_KUBERNETES_OPTION,
+        [KUBE_UNKNOWN] = IMPORT_ERROR,      [KUBE_NO_CERTIFICATE] = IMPORT_CERTIFICATE};
+    if (source->kube->live && (outcome == KUBE_CHANGED || outcome == KUBE_UNKNOWN)) {
+        outcome = KUBE_NOTE;
     }
-    source->blocked |= outcome == KUBE_BLOCK;
+    source->blocked |= outcome == KUBE_BLOCK || outcome == KUBE_UNKNOWN;
     if (source->quiet) {
         return;
     }
@@ -187,10 +189,8 @@ void kube_report_as(struct source *source, const char *reason, enum kube_outcome
             json_string(text_or(reason, reasons[outcome])));
         return;
     }
-    enum import_level level = outcome == KUBE_NOTE ? IMPORT_NOTE : IMPORT_ERROR;
-    import_note(source->kube->import,
-                outcome == KUBE_NO_CERTIFICATE ? IMPORT_NO_CERTIFICATE : level,
-                kube_place(source, at), "%s %s: %s", source->kind, source->name, text);
+    import_note(source->kube->import, import_kinds[outcome], kube_place(source, at), "%s %s: %s",
+                source->kind, source->name, text);
 }
 
 static void check_value(struct source *source, const char *name, json_t *value, const json_t *shape)

@@ -207,9 +207,13 @@ static void read_settings(struct source *source)
         kube_report(source, KUBE_ERROR, NULL, "%s: %s", faults.items[0].path, faults.items[0].text);
     } else {
         kube_model_set_timeouts(source->kube, value_at(source->object, "spec.timeouts"));
-        kube_report(source, KUBE_NOTE, NULL,
-                    "the routes inherit these timeouts; the output has no Settings, so apply them "
-                    "separately");
+        struct import *import = source->kube->import;
+        json_decref(import->settings);
+        import->settings = json_incref(value_at(source->object, "spec"));
+        import_note(import, IMPORT_SETTINGS, kube_place(source, NULL),
+                    "Settings %s: the routes rely on these values; the output has no Settings, so "
+                    "apply them separately",
+                    source->name);
     }
     faults_deinit(&faults);
 }

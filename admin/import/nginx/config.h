@@ -117,8 +117,7 @@ struct config {
 /* With --name, the import may use the fields of version 0.4, and a changed status is an error. */
 #define IS_NAMED(config) ((config)->import->name != NULL)
 #define DIFFERS(config, at, ...)                                                                   \
-    import_note((config)->import, IS_NAMED(config) ? IMPORT_ERROR : IMPORT_DIFFERENCE,             \
-                (at)->place, __VA_ARGS__)
+    import_note((config)->import, IMPORT_STATUS, (at)->place, __VA_ARGS__)
 
 #define ngx_quote(config, text) expression_quote(&(config)->draft, text)
 #define ngx_lower(config, text) draft_to_lower(TEXT(config, "%s", text))

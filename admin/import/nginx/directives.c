@@ -209,11 +209,12 @@ static void need_header_limits(struct config *config, const struct nginx_directi
         NOTE(config, directive, "%s is left out; the limits of Settings apply", WORD(directive, 0));
     }
     if (line * count > DEFAULT_HEAD_BYTES) {
-        import_need_setting(config->import, "limits.headerBytes",
-                            MIN(line * count, IMPORT_HEAD_BYTES_MAX));
+        import_need_setting(config->import, directive->place, "limits.headerBytes",
+                            TEXT(config, "%lld", MIN(line * count, IMPORT_HEAD_BYTES_MAX)));
     }
     if (line > DEFAULT_TARGET_BYTES) {
-        import_need_setting(config->import, "limits.uriBytes", MIN(line, IMPORT_HEAD_BYTES_MAX));
+        import_need_setting(config->import, directive->place, "limits.uriBytes",
+                            TEXT(config, "%lld", MIN(line, IMPORT_HEAD_BYTES_MAX)));
     }
 }
 

@@ -76,7 +76,7 @@ static struct route_table *derive(struct config *config, const struct socket *so
         !ngx_is_on(server, "ssl_reject_handshake", false) &&
         ngx_setting(server, "ssl_certificate") == NULL &&
         ngx_setting(socket->default_server, "ssl_certificate") == NULL) {
-        import_note(config->import, IMPORT_NO_CERTIFICATE, server->directive->place,
+        import_note(config->import, IMPORT_CERTIFICATE, server->directive->place,
                     "this TLS server has no ssl_certificate; add one, or use --acme");
     }
     struct route_table *table = route_table_new(config->import, host, socket->listener, tls);

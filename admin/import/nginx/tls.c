@@ -33,7 +33,7 @@ static const char *emit_certificate(struct config *config, const struct scope *s
         const char *key = read_pem(config, i < keys.count ? keys.items[i] : NULL, "PRIVATE KEY-");
         json_t *pair = KEEP(config, json_pack("{ss ss}", "chain", chain, "key", key));
         if (*chain == '\0' || *key == '\0' || strstr(key, "ENCRYPTED") != NULL) {
-            import_note(config->import, IMPORT_NO_CERTIFICATE, at->place,
+            import_note(config->import, IMPORT_CERTIFICATE, at->place,
                         "%s or its unencrypted key was not found or is unreadable; allow its "
                         "folder with --allow-dir, or "
                         "create the Certificate",
@@ -47,7 +47,7 @@ static const char *emit_certificate(struct config *config, const struct scope *s
     }
     if (keys.count > chains.count) {
         const struct nginx_directive *at = keys.items[chains.count];
-        import_note(config->import, IMPORT_NO_CERTIFICATE, at->place,
+        import_note(config->import, IMPORT_CERTIFICATE, at->place,
                     "this key has no %s; a semicolon may be missing", name);
     }
     const char *text = ngx_value(scope, "server_name", "certificate");
