@@ -9,11 +9,10 @@
 
 #include <stdlib.h>
 
-static void add_note(void *ctx, const struct nginx_directive *at, const char *text)
+static void add_note(void *ctx, enum import_kind kind, const struct nginx_directive *at,
+                     const char *text)
 {
-    bool is_omitted = after(text, NGINX_NO_CACHE) != NULL;
-    import_note(((struct config *)ctx)->import, is_omitted ? IMPORT_DIFFERENCE : IMPORT_NOTE,
-                at->place, "%s", text);
+    DIFFERS((struct config *)ctx, kind, at, "%s", text);
 }
 
 static bool is_bypassed(struct walk *walk, const char *name)

@@ -15,7 +15,7 @@ enum { KEY_HEADERS_MAX = 32, LIFETIME_MAX_S = 365 * 86400, LOCK_MAX_MS = 300000 
 #define FAILURES "400 403 405 414 451 500 501 502 503 504"
 
 #define REPORT(cache, at, ...)                                                                     \
-    (cache)->note((cache)->ctx, at, draft_printf((cache)->draft, __VA_ARGS__))
+    (cache)->note((cache)->ctx, IMPORT_APPROXIMATION, at, draft_printf((cache)->draft, __VA_ARGS__))
 
 struct list nginx_cache_settings(const struct nginx_cache *cache, const char *name)
 {
@@ -54,7 +54,8 @@ static const struct nginx_directive *find_argument(const struct nginx_cache *cac
 bool nginx_cache_omit(const struct nginx_cache *cache, const struct nginx_directive *at,
                       const char *cause)
 {
-    REPORT(cache, at, NGINX_NO_CACHE "%s", cause);
+    cache->note(cache->ctx, IMPORT_CACHE, at,
+                draft_printf(cache->draft, "the route has no cache: %s", cause));
     return false;
 }
 
@@ -247,7 +248,7 @@ static void report_differences(const struct nginx_cache *cache)
                                                ? find_argument(cache, rows[i][0], rows[i][1])
                                                : nginx_cache_setting(cache, rows[i][0]);
         if (at != NULL) {
-            cache->note(cache->ctx, at, rows[i][2]);
+            REPORT(cache, at, "%s", rows[i][2]);
         }
     }
     const struct nginx_directive *at = nginx_cache_setting(cache, "proxy_cache_min_uses");

@@ -102,22 +102,18 @@ struct config {
     bool has_several_workers;
 };
 
-#define WORD(directive, idx)   nginx_word(directive, idx)
-#define LAST_WORD(directive)   nginx_word(directive, (directive)->words.count - 1)
-#define NEW(config, type)      ((type *)draft_new(&(config)->draft, sizeof(type)))
-#define TEXT(config, ...)      draft_printf(&(config)->draft, __VA_ARGS__)
-#define KEEP(config, value)    draft_keep(&(config)->draft, value)
-#define PUSH(config, list, at) draft_push(&(config)->draft, list, unconst(at))
-#define NOTE(config, at, ...)  import_note((config)->import, IMPORT_NOTE, (at)->place, __VA_ARGS__)
-#define LOST(config, at, ...)  import_note((config)->import, IMPORT_ERROR, (at)->place, __VA_ARGS__)
-/* Clients can see the difference, so it is an error with --strict. */
-#define VISIBLE(config, at, ...)                                                                   \
-    import_note((config)->import, IMPORT_DIFFERENCE, (at)->place, __VA_ARGS__)
+#define WORD(directive, idx)           nginx_word(directive, idx)
+#define LAST_WORD(directive)           nginx_word(directive, (directive)->words.count - 1)
+#define NEW(config, type)              ((type *)draft_new(&(config)->draft, sizeof(type)))
+#define TEXT(config, ...)              draft_printf(&(config)->draft, __VA_ARGS__)
+#define KEEP(config, value)            draft_keep(&(config)->draft, value)
+#define PUSH(config, list, at)         draft_push(&(config)->draft, list, unconst(at))
+#define NOTE(config, at, ...)          import_note((config)->import, IMPORT_NOTE, (at)->place, __VA_ARGS__)
+#define LOST(config, at, ...)          import_note((config)->import, IMPORT_ERROR, (at)->place, __VA_ARGS__)
+#define DIFFERS(config, kind, at, ...) import_note((config)->import, kind, (at)->place, __VA_ARGS__)
 
-/* With --name, the import may use the fields of version 0.4, and a changed status is an error. */
+/* With --name, the import may use the fields of version 0.4. */
 #define IS_NAMED(config) ((config)->import->name != NULL)
-#define DIFFERS(config, at, ...)                                                                   \
-    import_note((config)->import, IMPORT_STATUS, (at)->place, __VA_ARGS__)
 
 #define ngx_quote(config, text) expression_quote(&(config)->draft, text)
 #define ngx_lower(config, text) draft_to_lower(TEXT(config, "%s", text))

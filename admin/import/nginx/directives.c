@@ -201,12 +201,13 @@ static void need_header_limits(struct config *config, const struct nginx_directi
     long long line = MIN(ngx_bytes(LAST_WORD(directive)), INT32_MAX);
     long long count = directive->words.count == 3 ? draft_number(WORD(directive, 1)) : 1;
     if (line * count > IMPORT_HEAD_BYTES_MAX) {
-        DIFFERS(config, directive,
+        DIFFERS(config, IMPORT_STATUS, directive,
                 "%s allows a head of %lld bytes, but one above 64 KiB gets 431; if none is that "
                 "large, write large_client_header_buffers 2 32k",
                 WORD(directive, 0), line * count);
     } else if (directive->words.count == 3) {
-        NOTE(config, directive, "%s is left out; the limits of Settings apply", WORD(directive, 0));
+        DIFFERS(config, IMPORT_TUNING, directive, "%s is left out; the limits of Settings apply",
+                WORD(directive, 0));
     }
     if (line * count > DEFAULT_HEAD_BYTES) {
         import_need_setting(config->import, directive->place, "limits.headerBytes",
@@ -243,25 +244,27 @@ bool ngx_check_directive(struct config *config, struct scope *scope,
         bool is_left_out = row->kind == NOTED || (among(name, "ssl_ciphers ssl_ecdh_curve") &&
                                                   !config->import->is_strict);
         if (is_left_out && !same(WORD(directive, 1), "off")) {
-            NOTE(config, directive, "%s is left out", name);
+            DIFFERS(config, IMPORT_TUNING, directive, "%s is left out", name);
         }
         if (among(name, "client_header_timeout ssl_handshake_timeout") &&
             ngx_milliseconds(WORD(directive, 1)) > DEFAULT_HEAD_MS) {
-            VISIBLE(config, directive,
+            DIFFERS(config, IMPORT_TIMEOUTS, directive,
                     "Skein waits only 10s; set timeouts.clientHeader in Settings instead");
         }
         if (same(name, "keepalive_timeout") &&
             ngx_milliseconds(WORD(directive, 1)) > DEFAULT_KEEP_ALIVE_MS) {
-            VISIBLE(config, directive,
+            DIFFERS(config, IMPORT_TIMEOUTS, directive,
                     "Skein closes idle connections after 300s; set timeouts.keepAlive in Settings "
                     "instead");
         }
         if (row->kind == MISSING && !among(WORD(directive, 1), "0 0s")) {
-            VISIBLE(config, directive, "%s is left out, because Skein has no equivalent", name);
+            DIFFERS(config, IMPORT_LIMITS, directive,
+                    "%s is left out, because Skein has no equivalent", name);
         }
         if (same(name, "set") && same(WORD(directive, 1), "$limit_rate") &&
             !same(WORD(directive, 2), "0")) {
-            VISIBLE(config, directive, "$limit_rate is left out, because Skein has no equivalent");
+            DIFFERS(config, IMPORT_LIMITS, directive,
+                    "$limit_rate is left out, because Skein has no equivalent");
         }
         if (among(name, "large_client_header_buffers client_header_buffer_size")) {
             need_header_limits(config, directive);

@@ -34,7 +34,7 @@ static void compare_algorithms(struct config *config, const struct scope *server
     json_t *theirs = KEEP(config, json_object());
     ngx_put_algorithms(config, usual, theirs);
     if (!json_equal(draft_pick(draft, tls, lists), draft_pick(draft, theirs, lists))) {
-        VISIBLE(config, server->directive,
+        DIFFERS(config, IMPORT_TLS, server->directive,
                 "its ciphers or curves differ from the default server's, so clients without SNI "
                 "get 421; set ssl_ciphers, ssl_ecdh_curve and ssl_dhparam only in the http block");
     }
@@ -131,7 +131,7 @@ static void translate(struct config *config, const struct nginx_directive *direc
     } else if (same(name, "stream") && directive->has_block) {
         ngx_translate_stream(config, ngx_read_scope(config, directive));
     } else if (same(name, "error_log")) {
-        NOTE(config, directive, "error_log is left out");
+        DIFFERS(config, IMPORT_TUNING, directive, "error_log is left out");
     } else if (same(name, "worker_processes")) {
         config->has_several_workers = !same(WORD(directive, 1), "1");
     } else if (after(name, "worker_") == NULL &&

@@ -64,7 +64,8 @@ static long page_status(struct walk *walk, const struct nginx_directive *page, l
 static void check_status(struct walk *walk, const struct nginx_directive *page, long status)
 {
     if (page_status(walk, page, status) != status) {
-        DIFFERS(walk->config, page, "error_page cannot change the status %ld here", status);
+        DIFFERS(walk->config, IMPORT_STATUS, page, "error_page cannot change the status %ld here",
+                status);
     }
 }
 
@@ -96,7 +97,8 @@ static bool put_body(struct walk *walk, const struct nginx_directive *page, long
                                       (status >= 500 && pass == ngx_find_pass(walk->scope)));
     bool has_nothing = pass == NULL && target->script.count == 0 && ngx_find_files(target) == NULL;
     if (fails_too || has_nothing || ngx_is_stock_page(target, LAST_WORD(page))) {
-        NOTE(walk->config, page, "clients get Skein's own page; errorPages of a Route replaces it");
+        DIFFERS(walk->config, IMPORT_APPROXIMATION, page,
+                "clients get Skein's own page; errorPages of a Route replaces it");
         return true;
     }
     return false;
@@ -136,7 +138,7 @@ bool ngx_follow_error_page(struct walk *walk, long status)
                    ngx_can_delegate(walk, LOST_PAGE)) {
             walk->needs_nginx = page;
         } else {
-            VISIBLE(walk->config, page, LOST_PAGE);
+            DIFFERS(walk->config, IMPORT_ERROR_PAGE, page, LOST_PAGE);
             check_status(walk, page, status);
         }
     } else if (status != 403) {
@@ -164,7 +166,7 @@ static void check_refusal(struct walk *walk, long status, const char *cause)
     } else {
         check_status(walk, page, status);
         if (!put_body(walk, page, status)) {
-            VISIBLE(walk->config, page, LOST_PAGE);
+            DIFFERS(walk->config, IMPORT_ERROR_PAGE, page, LOST_PAGE);
         }
     }
 }
@@ -255,7 +257,8 @@ static bool take_parameter(struct walk *walk, const struct nginx_directive *page
         if (has_url) {
             put(forward, "signInParameter", json_string(text));
         } else if (has_variable) {
-            VISIBLE(walk->config, page, "the redirect lacks the parameter %s", text);
+            DIFFERS(walk->config, IMPORT_ERROR_PAGE, page, "the redirect lacks the parameter %s",
+                    text);
         } else {
             void *part = unconst(ngx_part(walk, LITERAL, separator));
             ngx_append(walk, url, (struct list){&part, 1});
@@ -289,7 +292,8 @@ static void put_redirect(struct walk *walk, const struct nginx_directive *page, 
         return;
     }
     if (!is_whole) {
-        NOTE(walk->config, page, "the redirect has an escaped parameter with the URL");
+        DIFFERS(walk->config, IMPORT_APPROXIMATION, page,
+                "the redirect has an escaped parameter with the URL");
     }
     put(forward, "signIn", json_string(text));
     put(forward, "signInFor", json_string("All"));
@@ -311,7 +315,8 @@ bool ngx_put_sign_in(struct walk *walk, json_t *forward)
     bool redirects = result.url.count > 0 && walk->problem == NULL;
     if (!IS_NAMED(config) && is_proxied && is_literal(url, "/") &&
         ngx_setting(target, "internal") == NULL) {
-        VISIBLE(config, page, "clients that are not signed in are redirected to this path");
+        DIFFERS(config, IMPORT_ERROR_PAGE, page,
+                "clients that are not signed in are redirected to this path");
         walk->problem = NULL;
         put_redirect(walk, page, url, forward);
     } else if (redirects) {
@@ -324,8 +329,8 @@ bool ngx_put_sign_in(struct walk *walk, json_t *forward)
     if (cause == NULL && redirects && result.status != 302) {
         cause = "Skein redirects to the sign-in with the status 302";
     } else if (cause == NULL && json_object_get(forward, "signIn") == NULL) {
-        import_note(config->import, is_proxied || !keeps_status ? IMPORT_NOTE : IMPORT_DIFFERENCE,
-                    page->place, "clients that are not signed in get the service's 401 response");
+        DIFFERS(config, is_proxied || !keeps_status ? IMPORT_NOTE : IMPORT_ERROR_PAGE, page,
+                "clients that are not signed in get the service's 401 response");
         cause = is_proxied || !keeps_status
                     ? "Skein cannot serve another location to clients that are not signed in; "
                       "return 302 in a named location"
@@ -341,8 +346,7 @@ bool ngx_put_sign_in(struct walk *walk, json_t *forward)
         return false;
     }
     if (cause != NULL && *cause != '\0') {
-        import_note(config->import, IS_NAMED(config) || is_lost ? IMPORT_ERROR : IMPORT_DIFFERENCE,
-                    page->place, "%s", cause);
+        DIFFERS(config, is_lost ? IMPORT_ERROR : IMPORT_STATUS, page, "%s", cause);
     }
     return true;
 }
@@ -386,7 +390,7 @@ static void put_page(struct walk *walk, const struct nginx_directive *pass,
         change == NULL ? status : draft_number(*change != '\0' ? change : WORD(answer, 1));
     if (!intercepts && change != NULL && *change == '\0' && target != NULL &&
         put_fallback(walk, pass, target)) {
-        VISIBLE(walk->config, page,
+        DIFFERS(walk->config, IMPORT_RETRIES, page,
                 "a request falls back if it reaches no endpoint, whether that gives 502 or 504");
         return;
     }
@@ -399,10 +403,10 @@ static void put_page(struct walk *walk, const struct nginx_directive *pass,
         return;
     }
     if (!put_body(walk, page, status)) {
-        ngx_delegate_or_report(walk, page, LOST_PAGE);
+        ngx_delegate_or_report(walk, IMPORT_ERROR_PAGE, page, LOST_PAGE);
     }
     if (result != status) {
-        VISIBLE(walk->config, page, "the status stays %ld", status);
+        DIFFERS(walk->config, IMPORT_ERROR_PAGE, page, "the status stays %ld", status);
     }
     if (intercepts) {
         (void)json_array_append_new(draft_array(walk->spec, "interceptErrors"),
@@ -438,9 +442,9 @@ void ngx_put_error_pages(struct walk *walk, const struct nginx_directive *pass)
             } else if (among(WORD(page, j), "400 401 403 413 429 494 495 496 497 503")) {
                 bool is_of_route = status == 413 || (status == 403 && tests_addresses);
                 if (is_of_route && !put_body(walk, page, status)) {
-                    VISIBLE(walk->config, page, LOST_PAGE);
+                    DIFFERS(walk->config, IMPORT_ERROR_PAGE, page, LOST_PAGE);
                 } else if (among(WORD(page, j), "400 494 495 496 497")) {
-                    VISIBLE(walk->config, page,
+                    DIFFERS(walk->config, IMPORT_ERROR_PAGE, page,
                             "a request that Skein refuses gets Skein's own response");
                 }
                 if (!among(WORD(page, j), "401 403 429 503")) { /* see ngx_check_refusals */

@@ -110,13 +110,15 @@ bool ngx_replace_files(struct walk *walk)
         return true;
     }
     if (is_for_certbot(walk->scope) && walk->config->import->uses_acme) {
-        NOTE(walk->config, at, "Skein responds to its own ACME challenges, and certbot's get 404");
+        DIFFERS(walk->config, IMPORT_APPROXIMATION, at,
+                "Skein responds to its own ACME challenges, and certbot's get 404");
     } else if (is_for_certbot(walk->scope)) {
-        VISIBLE(walk->config, at,
+        DIFFERS(walk->config, IMPORT_ROUTING, at,
                 "certbot's challenges get 404, so it cannot renew through this folder; use --acme "
                 "or --files-from");
     } else if (ngx_is_stock_page(walk->scope, walk->uri.known)) {
-        NOTE(walk->config, at, "Skein has its own error pages, so %s gets 404", walk->uri.known);
+        DIFFERS(walk->config, IMPORT_APPROXIMATION, at,
+                "Skein has its own error pages, so %s gets 404", walk->uri.known);
     } else {
         return false;
     }

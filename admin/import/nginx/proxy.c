@@ -212,7 +212,8 @@ static const char *read_headers(struct walk *walk, struct destination to, json_t
         NOTE(config, upgrade,
              "without proxy_set_header Connection upgrade, the endpoint gets no Upgrade");
     } else if (upgrade != NULL && *WORD(upgrade, 2) != '$') {
-        NOTE(config, upgrade, "the endpoint gets the client's own Upgrade header, if it has one");
+        DIFFERS(config, IMPORT_APPROXIMATION, upgrade,
+                "the endpoint gets the client's own Upgrade header, if it has one");
     }
     return host;
 }
@@ -482,7 +483,8 @@ static void put_request_body(struct walk *walk, json_t *spec)
         is_for_subrequests |= same(config->targets.items[i], location_of(scope)->name);
     }
     if (is_for_subrequests) {
-        NOTE(config, at, "a client's request with more than one byte of body gets 413");
+        DIFFERS(config, IMPORT_APPROXIMATION, at,
+                "a client's request with more than one byte of body gets 413");
         walk->body_limit = 1;
     } else {
         PROBLEM(walk, at, "Skein cannot forward a request without its body");
@@ -503,8 +505,9 @@ static void put_hash_key(struct walk *walk, struct destination to, json_t *spec)
         put(spec, "hashKey", *key != '\0' ? json_string(key) : NULL);
     } else if (same(WORD(map, 0), "map") &&
                !(config->import->is_strict && ngx_can_delegate(walk, walk->problem))) {
-        VISIBLE(config, at, "%s, so requests with the same %s can reach different servers",
-                walk->problem, WORD(at, 1));
+        DIFFERS(config, IMPORT_BALANCING, at,
+                "%s, so requests with the same %s can reach different servers", walk->problem,
+                WORD(at, 1));
         walk->problem = NULL;
     }
 }
@@ -576,7 +579,7 @@ void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t
     json_t *server = ngx_timeout(scope, read, ngx_setting(scope, send) != NULL ? send : read);
     if (ngx_milliseconds(ngx_value(scope, send, "0")) >
         ngx_milliseconds(ngx_value(scope, read, "60s"))) {
-        VISIBLE(config, ngx_setting(scope, send),
+        DIFFERS(config, IMPORT_TIMEOUTS, ngx_setting(scope, send),
                 "Skein also waits this long for a response; give %s the same value", read);
     }
     put(spec, "timeouts",
@@ -633,6 +636,7 @@ void ngx_put_subrequest(struct walk *walk, const struct nginx_directive *pass, j
     check_request(walk, "proxy_pass_request_headers proxy_set_body");
     const struct nginx_directive *cache = ngx_setting(walk->scope, "proxy_cache");
     if (!among(WORD(cache, 1), " off")) {
-        NOTE(walk->config, cache, "Skein does not cache the responses to auth_request");
+        DIFFERS(walk->config, IMPORT_TUNING, cache,
+                "Skein does not cache the responses to auth_request");
     }
 }

@@ -243,12 +243,13 @@ bool ngx_can_delegate(const struct walk *walk, const char *problem)
     return can;
 }
 
-void ngx_delegate_or_report(struct walk *walk, const struct nginx_directive *at, const char *cause)
+void ngx_delegate_or_report(struct walk *walk, enum import_kind kind,
+                            const struct nginx_directive *at, const char *cause)
 {
     if (walk->config->import->is_strict && !walk->finished && ngx_can_delegate(walk, cause)) {
         ngx_set_problem(walk, at, cause);
     } else {
-        VISIBLE(walk->config, at, "%s", cause);
+        DIFFERS(walk->config, kind, at, "%s", cause);
     }
 }
 

@@ -84,13 +84,13 @@ static const char *render_leniently(struct walk *walk, const struct nginx_direct
         return "";
     }
     if (form == AS_HEADER && same(text, "$upstream_cache_status")) {
-        VISIBLE(walk->config, at, NGINX_STATUS_NOTE, WORD(at, 1));
+        DIFFERS(walk->config, IMPORT_HEADERS, at, NGINX_STATUS_NOTE, WORD(at, 1));
         return "";
     }
     struct list value = ngx_expand(walk, at, text);
     if (form == AS_HEADER && is_diagnostic(value)) {
-        VISIBLE(walk->config, at, "the header %s is left out: Skein has no such variable",
-                WORD(at, 1));
+        DIFFERS(walk->config, IMPORT_HEADERS, at,
+                "the header %s is left out: Skein has no such variable", WORD(at, 1));
         return "";
     }
     text = ngx_render(walk, at, value, form);
@@ -100,8 +100,8 @@ static const char *render_leniently(struct walk *walk, const struct nginx_direct
                         (form == AS_HEADER || (is_expires && walk->config->import->is_strict)) &&
                         ngx_can_delegate(walk, walk->problem);
     if (walk->problem != NULL && !is_delegated && !walk->is_trial) {
-        import_note(walk->config->import, is_expires ? IMPORT_DIFFERENCE : IMPORT_ERROR, at->place,
-                    "%s; the response goes without it", walk->problem);
+        DIFFERS(walk->config, is_expires ? IMPORT_HEADERS : IMPORT_ERROR, at,
+                "%s; the response goes without it", walk->problem);
         walk->problem = NULL;
         return "";
     }
@@ -118,10 +118,11 @@ static void put_expires(struct walk *walk, json_t *spec, json_int_t status)
     bool is_past = same(text, "epoch") || *text == '-';
     long long ms = ngx_milliseconds(same(text, "max") ? "10y" : text + (*text == '+'));
     if (at->words.count > 2 || (!is_past && ms < 0)) {
-        ngx_delegate_or_report(walk, at, "this form of expires is left out");
+        ngx_delegate_or_report(walk, IMPORT_HEADERS, at, "this form of expires is left out");
         return;
     }
-    NOTE(walk->config, at, "expires sets Cache-Control, and removes the Expires header");
+    DIFFERS(walk->config, IMPORT_APPROXIMATION, at,
+            "expires sets Cache-Control, and removes the Expires header");
     text = is_past ? "no-cache" : TEXT(walk->config, "max-age=%lld", ms / 1000);
     add_header(spec, "Set", "Cache-Control", (struct header_value){text, NULL}, false, status,
                NULL);
@@ -191,7 +192,8 @@ static void put_hsts(struct walk *walk, json_t *spec, const struct nginx_directi
     const char *text = ngx_lower(walk->config, value);
     const char *age = strstr(text, "max-age=");
     if (age == NULL) {
-        NOTE(walk->config, at, "the header is left out: browsers ignore it without max-age");
+        DIFFERS(walk->config, IMPORT_APPROXIMATION, at,
+                "the header is left out: browsers ignore it without max-age");
     } else if (walk->socket->tls) {
         long long seconds =
             strtoll(age + strlen("max-age=") + (age[strlen("max-age=")] == '"'), NULL, 10);
@@ -200,8 +202,8 @@ static void put_hsts(struct walk *walk, json_t *spec, const struct nginx_directi
                       strstr(text, "includesubdomains") != NULL ? json_true() : NULL, "preload",
                       strstr(text, "preload") != NULL ? json_true() : NULL));
     } else {
-        VISIBLE(
-            walk->config, at,
+        DIFFERS(
+            walk->config, IMPORT_HEADERS, at,
             "Skein sends this header only to TLS clients; see Settings.hsts and trustedProxies");
     }
 }
@@ -228,7 +230,7 @@ static void report_filters(struct walk *walk)
         const struct nginx_directive *at = ngx_setting(walk->scope, options[i]);
         if (!among(WORD(at, 1), " off 0")) {
             ngx_delegate_or_report(
-                walk, at,
+                walk, strstr(options[i], "limit") != NULL ? IMPORT_LIMITS : IMPORT_PROTOCOL, at,
                 TEXT(walk->config, "%s is left out, because Skein has no equivalent", options[i]));
         }
     }

@@ -126,7 +126,7 @@ static void add_server(struct config *config, json_t *index, struct list *socket
         return;
     }
     if (ngx_has_word(listen, 2, "quic http3")) {
-        VISIBLE(config, listen,
+        DIFFERS(config, IMPORT_PROTOCOL, listen,
                 "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port%s",
                 config->import->is_strict ? ", and remove this line" : "");
         return;
@@ -202,7 +202,8 @@ bool ngx_put_peers(struct config *config, const struct socket *socket, const str
         if (ngx_network(WORD(directive, 1), &network)) {
             (void)json_array_append_new(draft_array(spec, "allowPeers"),
                                         network_json(&network, false));
-            NOTE(config, directive, "other peers cannot connect to port %ld", socket->port);
+            DIFFERS(config, IMPORT_APPROXIMATION, directive,
+                    "other peers cannot connect to port %ld", socket->port);
         }
     }
     return json_object_get(spec, "allowPeers") != NULL;
@@ -244,7 +245,8 @@ void ngx_open_socket(struct config *config, struct socket *socket, json_t *spec)
                                     socket->directive, spec);
     }
     if (is_wildcard && !socket->udp && (socket->port == 80 || socket->port == 443)) {
-        NOTE(config, socket->directive, "set listen.%s of each node to another port than %ld",
-             socket->port == 80 ? "http" : "https", socket->port);
+        DIFFERS(config, IMPORT_SETTINGS, socket->directive,
+                "set listen.%s of each node to another port than %ld",
+                socket->port == 80 ? "http" : "https", socket->port);
     }
 }

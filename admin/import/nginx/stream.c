@@ -192,7 +192,7 @@ static void route_by_name(struct walk *walk, struct socket *socket,
             json_pack("{ss ss}", "namespace", config->import->namespace_, "backend",
                       text_at(json_array_get(json_object_get(rest, "to"), 0), "backend")));
     } else if (rest != NULL) {
-        VISIBLE(config, otherwise, "clients that do not speak TLS are disconnected");
+        DIFFERS(config, IMPORT_TLS, otherwise, "clients that do not speak TLS are disconnected");
     }
     (void)ngx_put_peers(config, socket, walk->server, listener);
     socket->tls = true;
@@ -233,7 +233,7 @@ static void route_port(struct walk *walk, struct socket *socket, const struct ng
                        TEXT(config, "port-%ld", socket->port), pass, spec);
     }
     if (socket->ipv6 != NULL && !config->import->is_strict) {
-        VISIBLE(config, socket->ipv6,
+        DIFFERS(config, IMPORT_LISTENERS, socket->ipv6,
                 "IPv6 is served only if listen.tcp of each node has an IPv6 address; --strict "
                 "opens all addresses");
     } else if (socket->ipv6 != NULL) {

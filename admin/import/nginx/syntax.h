@@ -133,7 +133,7 @@ void envsubst_check(struct envsubst *subst, const struct nginx_directive *block)
 
 /* Skein never stores a response for which this value of proxy_no_cache holds. */
 #define NGINX_SETS_COOKIE "$upstream_http_set_cookie"
-#define NGINX_NO_CACHE    "the route has no cache: "
+
 #define NGINX_STATUS_NOTE "the header %s is left out: Skein reports hits in Cache-Status"
 
 struct nginx_cache {
@@ -142,7 +142,8 @@ struct nginx_cache {
     json_t *key_headers; /* an array, or NULL */
     bool key_has_query;
     bool key_has_cookie;
-    void (*note)(void *ctx, const struct nginx_directive *at, const char *text);
+    void (*note)(void *ctx, enum import_kind kind, const struct nginx_directive *at,
+                 const char *text);
     void *ctx;
 };
 

@@ -135,14 +135,15 @@ static void put_lists(struct config *config, const struct scope *server, json_t 
         } else if (among(WORD(at, 1), "Groups Curves") && is_strict) {
             groups = WORD(at, 2);
         } else if (among(WORD(at, 1), "Groups Curves")) {
-            NOTE(config, at, "the groups of the TLS profile apply; see tls.groups");
+            DIFFERS(config, IMPORT_APPROXIMATION, at,
+                    "the groups of the TLS profile apply; see tls.groups");
         }
     }
     const struct nginx_directive *ciphers = ngx_setting(server, "ssl_ciphers");
     if (is_strict && ciphers != NULL &&
         !import_put_ciphers(&config->draft, tls, WORD(ciphers, 1),
                             ngx_setting(server, "ssl_dhparam") != NULL)) {
-        VISIBLE(config, ciphers, "ssl_ciphers selects no cipher that Skein supports");
+        DIFFERS(config, IMPORT_TLS, ciphers, "ssl_ciphers selects no cipher that Skein supports");
     }
     import_put_tls_names(&config->draft, tls, "ciphersuites", suites);
     if (is_strict && !same(groups, "auto")) {
@@ -188,7 +189,8 @@ void ngx_put_algorithms(struct config *config, const struct scope *server, json_
     const struct nginx_directive *protocols = ngx_setting(server, "ssl_protocols");
     put_profile(tls, protocols, ngx_value(server, "ssl_ciphers", ""));
     if (!text_at_is(tls, "profile", "Old") && ngx_has_word(protocols, 1, "TLSv1 TLSv1.1")) {
-        NOTE(config, protocols, "TLS 1.0 and 1.1 are off; tls.profile: Old turns them on");
+        DIFFERS(config, IMPORT_APPROXIMATION, protocols,
+                "TLS 1.0 and 1.1 are off; tls.profile: Old turns them on");
     }
     put_lists(config, server, tls);
 }
@@ -224,7 +226,7 @@ json_t *ngx_backend_tls(struct config *config, const struct scope *scope, const 
         const char *ca = read_pem(config, trusted, "CERTIFICATE-");
         const char *file = strrchr(WORD(trusted, 1), '/');
         if (file != NULL && among(file, "/ca-certificates.crt /ca-bundle.crt")) {
-            NOTE(config, trusted, "each node uses its own system's CAs");
+            DIFFERS(config, IMPORT_APPROXIMATION, trusted, "each node uses its own system's CAs");
         } else if (*ca == '\0') {
             LOST(config, verify, "the file of the trusted certificates was not found");
             return NULL;
@@ -322,7 +324,7 @@ void ngx_certify_patterns(struct config *config, struct socket *socket)
             tls_cert_unref(cert);
         }
         if (!is_used) {
-            VISIBLE(config, at,
+            DIFFERS(config, IMPORT_TLS, at,
                     "no name of this certificate matches the server_name, so its clients get the "
                     "default server's; add the exact names");
         }

@@ -183,7 +183,7 @@ static bool read_hash(struct config *config, const struct scope *scope, json_t *
     if (same(WORD(map, 0), "map")) {
         key = WORD(map, 1); /* for the requests whose hashKey is empty */
         if (is_stream) {
-            VISIBLE(config, line,
+            DIFFERS(config, IMPORT_BALANCING, line,
                     "Skein hashes %s, so connections with the same %s can reach different servers",
                     key, WORD(line, 1));
         }
@@ -196,7 +196,8 @@ static bool read_hash(struct config *config, const struct scope *scope, json_t *
         return false;
     }
     json_t *hash = plain_hash(config, key);
-    NOTE(config, line, "the hash assigns keys to other servers than nginx's does");
+    DIFFERS(config, IMPORT_APPROXIMATION, line,
+            "the hash assigns keys to other servers than nginx's does");
     put(spec, "balance", json_string(hash != NULL ? "Hash" : "Source"));
     put(spec, "hash", json_incref(hash));
     return true;
@@ -217,15 +218,15 @@ static void put_overflow(struct config *config, json_t *spec,
         }
         put(limits, "overflowToBackups", json_true());
         if (draft_number(option_or(line, "max_conns=", "0")) != limit) {
-            VISIBLE(config, line,
+            DIFFERS(config, IMPORT_LIMITS, line,
                     "a backup gets the max_conns of the other servers; give all the same");
             is_exact = false;
         }
     }
     if (limits != NULL && config->has_several_workers &&
         lines_of(config, upstream, "zone").count == 0) {
-        VISIBLE(
-            config, upstream,
+        DIFFERS(
+            config, IMPORT_LIMITS, upstream,
             "without a zone, nginx counts max_conns for each worker; Skein counts for the node, "
             "and "
             "queues further requests");
@@ -266,7 +267,8 @@ static bool read_upstream(struct config *config, const struct scope *scope, json
         json_t *endpoint = json_array_get(endpoints, i);
         put(endpoint, "weight",
             json_integer(MAX(integer_at(endpoint, "weight") * WEIGHT_MAX / largest, 1)));
-        NOTE(config, upstream, "the weights are scaled down to at most %d", WEIGHT_MAX);
+        DIFFERS(config, IMPORT_APPROXIMATION, upstream, "the weights are scaled down to at most %d",
+                WEIGHT_MAX);
     }
     json_t *shared = KEEP(config, json_incref(json_object_get(spec, "shared")));
     (void)json_object_del(spec, "shared");
@@ -311,7 +313,8 @@ static void put_retried_failures(struct config *config, json_t *retries,
             (void)json_array_append_new(draft_array(retries, "statuses"),
                                         json_integer(draft_number(status)));
         } else if (!among(WORD(next, i), "error timeout invalid_header non_idempotent updating")) {
-            VISIBLE(config, next, "%s has the invalid value %s", WORD(next, 0), WORD(next, i));
+            DIFFERS(config, IMPORT_RETRIES, next, "%s has the invalid value %s", WORD(next, 0),
+                    WORD(next, i));
         }
     }
     if (json_object_get(retries, "statuses") != NULL) {
@@ -405,9 +408,10 @@ static void put_resolver(struct config *config, json_t *spec,
             (void)json_array_append_new(draft_array(spec, "nameservers"), json_string(word));
             (void)json_array_remove(json_object_get(spec, "nameservers"), NAMESERVERS_MAX);
         } else if (draft_is_listed(word, "*.kube-system* dns-default.openshift-dns*")) {
-            NOTE(config, resolver, "each node asks its own DNS server, which in a pod is %s", word);
+            DIFFERS(config, IMPORT_APPROXIMATION, resolver,
+                    "each node asks its own DNS server, which in a pod is %s", word);
         } else if (strchr(word, '=') == NULL) {
-            VISIBLE(config, resolver, "write the IP address of the resolver %s", word);
+            DIFFERS(config, IMPORT_DNS, resolver, "write the IP address of the resolver %s", word);
         }
     }
 }

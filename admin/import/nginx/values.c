@@ -147,7 +147,7 @@ static const char *render_part(struct walk *walk, const struct nginx_directive *
             PROBLEM(walk, at, "%s cannot use $remote_user, which is known only after the route",
                     WORD(at, 0));
         } else if (value_at(walk->spec, "auth.basic") == NULL) {
-            VISIBLE(walk->config, at,
+            DIFFERS(walk->config, IMPORT_HEADERS, at,
                     "$remote_user is empty where no auth_basic verifies the user");
             return "";
         }

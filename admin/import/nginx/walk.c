@@ -278,8 +278,8 @@ void ngx_walk(struct walk *walk)
     if (ngx_is_closed(walk->server)) {
         ngx_set_problem(walk, walk->at, "");
     } else if (walk->socket->tls && ngx_is_on(walk->server, "ssl_reject_handshake", false)) {
-        VISIBLE(
-            walk->config, walk->at,
+        DIFFERS(
+            walk->config, IMPORT_TLS, walk->at,
             "Skein completes the handshake, and then closes the connection unless the Host names "
             "another server; see tls.strictSni of Settings");
         ngx_respond(walk, walk->at, 444, NULL);
@@ -297,7 +297,7 @@ void ngx_walk(struct walk *walk)
             return;
         }
         if (open_rewrites > OPEN_REWRITES_MAX) {
-            DIFFERS(walk->config, walk->at,
+            DIFFERS(walk->config, IMPORT_STATUS, walk->at,
                     "a request gets 500 if more than %d such rewrites in a row apply to it; nginx "
                     "allows %d",
                     OPEN_REWRITES_MAX, CYCLES_MAX);

@@ -285,7 +285,8 @@ bool ngx_guards_differ(const struct scope *target, const struct scope *source);
 bool ngx_can_delegate(const struct walk *walk, const char *problem);
 /* With --strict, leaves a proxied request to the remaining nginx if it can. Otherwise reports it.
  */
-void ngx_delegate_or_report(struct walk *walk, const struct nginx_directive *at, const char *cause);
+void ngx_delegate_or_report(struct walk *walk, enum import_kind kind,
+                            const struct nginx_directive *at, const char *cause);
 void ngx_delegate(struct walk *walk);
 /* Hands a rewrite to the remaining nginx and clears the walk's problem, or returns false. */
 bool ngx_delegate_rewrite(struct walk *walk, const struct nginx_directive *at, const char *cause);

@@ -50,7 +50,8 @@ static void add_block(struct nginx_cache *cache, const json_t *shared, const jso
     draft_push(cache->draft, &cache->blocks, block);
 }
 
-static void add_note(void *ctx, const struct nginx_directive *at, const char *text)
+static void add_note(void *ctx, UNUSED enum import_kind kind, const struct nginx_directive *at,
+                     const char *text)
 {
     kube_report(ctx, KUBE_NOTE, NULL, "%s: %s", nginx_word(at, 0), text);
 }
