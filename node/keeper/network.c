@@ -5,11 +5,11 @@
 #include "node/keeper/keeper_int.h"
 
 #include "node/base/timesrc.h"
-#include "node/vip/address_use.h"
 #include "node/vip/beat_mail.h"
-#include "node/vip/nft.h"
-#include "node/vip/rule_trial.h"
-#include "node/vip/udp_observer.h"
+#include "node/vip/links/udp_observer.h"
+#include "node/vip/steering/address_use.h"
+#include "node/vip/steering/nft.h"
+#include "node/vip/steering/rule_trial.h"
 
 enum { BUFFER_BYTES_MAX = 4 << 20 };
 

@@ -10,7 +10,7 @@
 
 #include "node/vip/beat_thread.h"
 #include "node/vip/command.h"
-#include "node/vip/link_survey.h"
+#include "node/vip/links/link_survey.h"
 
 enum keeper_type {
     KEEPER_PING = 0,

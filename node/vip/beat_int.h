@@ -9,7 +9,7 @@
 
 #include "node/vip/beat_mail.h"
 #include "node/vip/service.h"
-#include "node/vip/steer.h"
+#include "node/vip/steering/steer.h"
 
 #include <pthread.h>
 

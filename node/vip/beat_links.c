@@ -7,7 +7,7 @@
  */
 #include "node/vip/beat_int.h"
 
-#include "node/vip/claim_wire.h"
+#include "node/vip/claims/claim_wire.h"
 
 #include <string.h>
 

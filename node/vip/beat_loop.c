@@ -10,8 +10,8 @@
 #include "node/base/fd_message.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/vip/claim_wire.h"
-#include "node/vip/vip_net_int.h"
+#include "node/vip/claims/claim_wire.h"
+#include "node/vip/links/vip_net_int.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -7,7 +7,7 @@
 #include "node/base/check.h"
 #include "node/base/fd_message.h"
 #include "node/base/mem.h"
-#include "node/vip/steer_int.h"
+#include "node/vip/steering/steer_int.h"
 
 #include <errno.h>
 #include <linux/netlink.h>

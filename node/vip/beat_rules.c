@@ -3,7 +3,7 @@
  */
 #include "node/vip/beat_int.h"
 
-#include "node/vip/steer_probe.h"
+#include "node/vip/steering/steer_probe.h"
 
 enum {
     RETRY_MS = 1000,

@@ -7,7 +7,7 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/tls/key_derive.h"
-#include "node/vip/claim_wire.h"
+#include "node/vip/claims/claim_wire.h"
 
 #include <string.h>
 

@@ -10,13 +10,13 @@
 #define SKEIN_NODE_VIP_BEAT_THREAD_H
 
 #include "node/vip/address_policy.h"
-#include "node/vip/anycast.h"
 #include "node/vip/beat_seal.h"
-#include "node/vip/claim.h"
-#include "node/vip/gateway_watch.h"
-#include "node/vip/leftover.h"
-#include "node/vip/share.h"
-#include "node/vip/vip_net.h"
+#include "node/vip/claims/claim.h"
+#include "node/vip/links/anycast.h"
+#include "node/vip/links/gateway_watch.h"
+#include "node/vip/links/leftover.h"
+#include "node/vip/links/vip_net.h"
+#include "node/vip/steering/share.h"
 
 enum {
     BEAT_EVENTS_MAX = 1024, /* that wait to be taken; what is more is counted */

@@ -6,7 +6,7 @@
 
 #include "node/base/cidr.h"
 #include "node/base/timesrc.h"
-#include "node/vip/vip_net.h"
+#include "node/vip/links/vip_net.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -11,7 +11,7 @@
 #include "node/base/fd_message.h"
 #include "node/base/timesrc.h"
 #include "node/vip/guard_state.h"
-#include "node/vip/netlink.h"
+#include "node/vip/links/netlink.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -9,7 +9,7 @@
 
 #include "node/base/addr.h"
 #include "node/base/defs.h"
-#include "node/vip/vip_net.h"
+#include "node/vip/links/vip_net.h"
 
 enum guard_op {
     GUARD_ALIVE = 0,  /* fence_ms: a sign of life */

@@ -5,7 +5,7 @@
 #define SKEIN_TESTS_FUZZ_CLAIM_OPS_H
 
 #include "node/base/check.h"
-#include "node/vip/claim_wire.h"
+#include "node/vip/claims/claim_wire.h"
 
 static void on_send(void *ctx, uint64_t to, const struct claim_msg *msg)
 {

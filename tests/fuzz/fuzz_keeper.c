@@ -15,7 +15,7 @@
 #include "node/keeper/request.h"
 #include "node/vip/beat_mail.h"
 #include "node/vip/guard.h"
-#include "node/vip/netlink.h"
+#include "node/vip/links/netlink.h"
 #include "tests/fuzz/support/sandbox.h"
 
 #include <errno.h>

@@ -6,9 +6,9 @@
  * is also read as a beacon.
  */
 #include "node/base/check.h"
-#include "node/vip/beacon.h"
-#include "node/vip/gateway_watch.h"
-#include "node/vip/neigh_frame.h"
+#include "node/vip/links/beacon.h"
+#include "node/vip/links/gateway_watch.h"
+#include "node/vip/links/neigh_frame.h"
 
 #include <string.h>
 #include <unistd.h>

@@ -4,7 +4,7 @@
  */
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "node/vip/netlink_parse.h"
+#include "node/vip/links/netlink_parse.h"
 
 #include <linux/rtnetlink.h>
 #include <string.h>

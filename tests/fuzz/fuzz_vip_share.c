@@ -5,7 +5,7 @@
  */
 #include "node/base/byte_order.h"
 #include "node/base/check.h"
-#include "node/vip/share.h"
+#include "node/vip/steering/share.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,8 +4,8 @@
  */
 #include "node/base/check.h"
 #include "node/base/cidr.h"
-#include "node/vip/address_use.h"
-#include "node/vip/steer_probe.h"
+#include "node/vip/steering/address_use.h"
+#include "node/vip/steering/steer_probe.h"
 
 #include <net/if.h>
 #include <stdio.h>

@@ -46,7 +46,7 @@ def test_without_changes_the_stateful_target_runs():
 
 
 def test_a_file_goes_to_the_closest_targets_that_link_it():
-    source = "node/vip/neigh_frame.c"
+    source = "node/vip/links/neigh_frame.c"
     assert focus.targets_of(source)[0] == "neigh"
     chosen = focus.choose([source], lambda target, _: target in ("neigh", "vip_beat", "json"))
     assert {target for target, own in chosen.items() if source in own} == {"neigh", "vip_beat"}

@@ -7,7 +7,7 @@
 #include "node/base/mem.h"
 #include "node/control/module/module.h"
 #include "node/proxy/api/proxy_relays.h"
-#include "node/vip/netlink.h"
+#include "node/vip/links/netlink.h"
 
 #include <unistd.h>
 

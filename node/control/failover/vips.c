@@ -19,7 +19,7 @@
 #include "node/control/module/module.h"
 #include "node/control/status/status.h"
 #include "node/keeper/link/keeper_link.h"
-#include "node/vip/address_use.h"
+#include "node/vip/steering/address_use.h"
 #include "proto/selector.h"
 
 #include <stdio.h>

@@ -8,7 +8,7 @@
 #include "node/base/mem.h"
 #include "node/control/failover/vips_int.h"
 #include "node/keeper/link/keeper_link.h"
-#include "node/vip/leftover.h"
+#include "node/vip/links/leftover.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -13,9 +13,9 @@
 #include "node/control/module/module.h"
 #include "node/keeper/link/beat_link.h"
 #include "node/net/open_sockets.h"
-#include "node/vip/anycast.h"
 #include "node/vip/beat_thread.h"
-#include "node/vip/claim.h"
+#include "node/vip/claims/claim.h"
+#include "node/vip/links/anycast.h"
 
 #include <uv.h>
 

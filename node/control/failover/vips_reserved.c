@@ -6,7 +6,7 @@
 #include "node/base/mem.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/failover/vips_int.h"
-#include "node/vip/machine.h"
+#include "node/vip/links/machine.h"
 #include "proto/facts.pb-c.h"
 #include "proto/validate/validate.h"
 

@@ -6,8 +6,8 @@
 #include "node/control/failover/vips_int.h"
 #include "node/keeper/link/keeper_link.h"
 #include "node/proxy/api/proxy.h"
-#include "node/vip/address_use.h"
-#include "node/vip/link_load.h"
+#include "node/vip/links/link_load.h"
+#include "node/vip/steering/address_use.h"
 
 #include <time.h>
 

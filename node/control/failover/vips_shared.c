@@ -13,7 +13,7 @@
 #include "node/control/status/status.h"
 #include "node/keeper/link/keeper_link.h"
 #include "node/proxy/api/proxy.h"
-#include "node/vip/steer_probe.h"
+#include "node/vip/steering/steer_probe.h"
 #include "proto/validate/validate.h"
 
 #include <stdio.h>

@@ -10,7 +10,7 @@
 #include "node/control/compile/admission.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
-#include "node/vip/claim.h"
+#include "node/vip/claims/claim.h"
 #include "proto/compat/features.h"
 #include "proto/validate/admin_auth.h"
 #include "proto/validate/dns_zone.h"

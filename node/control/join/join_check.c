@@ -9,7 +9,7 @@
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/control/join/join_probe.h"
-#include "node/vip/vip_net.h"
+#include "node/vip/links/vip_net.h"
 
 #include <errno.h>
 #include <poll.h>

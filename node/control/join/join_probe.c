@@ -4,7 +4,7 @@
 #include "node/control/join/join_probe.h"
 
 #include "node/base/byte_order.h"
-#include "node/vip/udp_observer.h"
+#include "node/vip/links/udp_observer.h"
 
 #include <errno.h>
 #include <jansson.h>

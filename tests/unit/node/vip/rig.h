@@ -12,8 +12,8 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "node/vip/claim.h"
-#include "node/vip/claim_wire.h"
+#include "node/vip/claims/claim.h"
+#include "node/vip/claims/claim_wire.h"
 
 #include <stdio.h>
 #include <stdlib.h>
