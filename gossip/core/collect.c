@@ -4,6 +4,7 @@
 #include "gossip/core/collect.h"
 
 #include "gossip/core/core.h"
+#include "node/base/capability.h"
 
 enum {
     STEP_ROWS = 2000,
@@ -21,9 +22,11 @@ bool collect_covers_kind(const struct gossip *core, uint16_t kind)
 static bool is_paused(struct gossip *core, struct collect_group *group)
 {
     bool is_churn = group == &core->collect.churn;
+    enum capability needed =
+        is_churn ? CAPABILITY_COLLECTED_ENDPOINTS : CAPABILITY_COLLECTED_OBJECTS;
     const struct member *old = NULL;
     for (size_t i = 1; i < core->member_count && old == NULL; i++) {
-        old = member_minor_is_below(core->members[i], is_churn ? 2 : 3) ? core->members[i] : NULL;
+        old = version_lacks(core->members[i]->pub.version, needed) ? core->members[i] : NULL;
     }
     if (old != NULL && !group->paused) {
         core_event(core, GOSSIP_EVENT_WARNING, old,

@@ -319,14 +319,6 @@ void retire_tick(struct gossip *core);
 /* It was dropped a moment ago; who marks it has yet to do so. */
 bool retire_is_deaf_to(const struct gossip *core, struct origin origin);
 
-/* Whether the member runs a version from 0.1 up to, but not including, 0.`minor`. */
-static inline bool member_minor_is_below(const struct member *member, int minor)
-{
-    const char *version = member->pub.version;
-    return version[0] == '0' && version[1] == '.' && version[2] >= '1' &&
-           version[2] < '0' + minor && version[3] == '.';
-}
-
 /* ---- persist.c ---- */
 
 void persist_flush(struct gossip *core);

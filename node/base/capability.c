@@ -11,7 +11,10 @@ static const char *first_version(enum capability capability)
     case CAPABILITY_RPC:
     case CAPABILITY_ACME:
     case CAPABILITY_LARGE_SETS:
+    case CAPABILITY_COLLECTED_ENDPOINTS:
         return "0.2.0";
+    case CAPABILITY_COLLECTED_OBJECTS:
+    case CAPABILITY_STAGED_ROWS:
     case CAPABILITY_ACME_DNS:
     case CAPABILITY_ALIASES:
     case CAPABILITY_CACHE:

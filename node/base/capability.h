@@ -11,6 +11,9 @@ enum capability {
     CAPABILITY_RPC,
     CAPABILITY_ACME,
     CAPABILITY_LARGE_SETS,
+    CAPABILITY_COLLECTED_ENDPOINTS, /* it catches up although their tombstones are gone */
+    CAPABILITY_COLLECTED_OBJECTS,   /* the same for other objects */
+    CAPABILITY_STAGED_ROWS,         /* it keeps the rows of an incomplete write invisible */
     CAPABILITY_ACME_DNS,
     CAPABILITY_ALIASES,
     CAPABILITY_CACHE,

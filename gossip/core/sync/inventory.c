@@ -4,6 +4,7 @@
 #include "gossip/core/sync/inventory.h"
 
 #include "gossip/core/core.h"
+#include "node/base/capability.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 
@@ -74,10 +75,11 @@ bool inventory_takes_mark(struct gossip *core, struct stream *stream,
     const struct member *peer = member_find(core, stream->peer);
     if ((core->kv.churn_kind == 0 && !stream->has_evidence) ||
         range->peer_seq >= MIN(range->origin->collected, range->origin->frontier) || peer == NULL ||
-        member_minor_is_below(peer, 2)) {
+        version_lacks(peer->pub.version, CAPABILITY_COLLECTED_ENDPOINTS)) {
         return false;
     }
-    inventory->has_objects = core->collect.has_marker && !member_minor_is_below(peer, 3);
+    inventory->has_objects =
+        core->collect.has_marker && !version_lacks(peer->pub.version, CAPABILITY_COLLECTED_OBJECTS);
     inventory->marks =
         mem_grow(inventory->marks, inventory->mark_count + 1, sizeof(*inventory->marks));
     inventory->marks[inventory->mark_count++] = (struct msg_reached){

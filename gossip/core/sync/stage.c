@@ -4,6 +4,7 @@
 #include "gossip/core/stage.h"
 
 #include "gossip/core/core.h"
+#include "node/base/capability.h"
 #include "node/base/mem.h"
 
 enum {
@@ -260,7 +261,8 @@ static bool waits_for_old_peer(struct gossip *core, const struct stream *stream,
 {
     struct staging *staging = &core->staging;
     uint64_t now = core->now.mono_ms;
-    if (!member_minor_is_below(member, 3) || !has_uncovered_rows(core, stream, &member->stage)) {
+    if (!version_lacks(member->pub.version, CAPABILITY_STAGED_ROWS) ||
+        !has_uncovered_rows(core, stream, &member->stage)) {
         return false;
     }
     if (staging->partial_since_ms == 0 || now > staging->partial_last_ms + STREAM_WAIT_MS) {
