@@ -56,6 +56,30 @@ FEATURES = ("acme|challenges", "(?<!summary_)cache|purge", "explain", "oidc|jwt|
             "rates?|lease|limiter", "sticky|affinity", "trace|tracing|spans?", "tcp", "udp", "vips?", "waf")
 FEATURE_UNITS = ("proto", "node/proxy", "node/control", "admin/cli", "admin/server")
 
+# The files outside node/control/routing that still read its private index. This list may only shrink: give new code a
+# function in a public header of that folder.
+ROUTING_INDEX = "node/control/routing/routing_int.h"
+ROUTING_INDEX_READERS = {
+    "node/app": "upgrade.c",
+    "node/control/acme": "acme.c requests.c",
+    "node/control/crls": "crls.c",
+    "node/control/deploy": "demotion.c probes.c",
+    "node/control/explain": "explain.c explain_nodes.c explain_port.c explain_question.c explain_result.c",
+    "node/control/failover": "endpoint_sample.c name_survey.c",
+    "node/control/guard": "guard_meter.c guard_release.c guard_scope.c guard_undo.c",
+    "node/control/impact": "impact_dns.c impact_int.h policy_census.c routing_limits.c",
+    "node/control/ondemand": "ask.c demand_certs.c on_demand.c",
+    "node/control/ownership": "load.c",
+    "node/control/policy": "policies.c",
+    "node/control/purge": "purge_ops.c",
+    "node/control/status": "routing_view.c status.c status_address_list.c status_backend.c "
+                           "status_certificate_uses.c status_client_limits.c status_inputs.c status_listener.c "
+                           "status_route.c status_siblings.c",
+    "node/control/traffic": "failure_problems.c owner_health.c reconnects.c refused_handshakes.c sick_endpoints.c "
+                            "verdicts.c",
+    "node/control/writes": "write_policies.c",
+}
+
 # What a unit may include besides its own files. Nobody may include what is not below it (LEVEL).
 ALLOWED = {
     "node/base": set(),
@@ -234,6 +258,15 @@ def rule_include_direction(tree):
             elif target == unit and layer_of(name) > layer_of(path):
                 bad.append(f"{path}:{line}: {os.path.dirname(path)} must not include {name}, which is above it")
     return bad
+
+
+def rule_routing_index(tree):
+    """Only the listed files outside its folder include the routing index."""
+    listed = {f"{folder}/{name}" for folder, names in ROUTING_INDEX_READERS.items() for name in names.split()}
+    readers = {path for path in sources(tree) if os.path.dirname(path) != os.path.dirname(ROUTING_INDEX)
+               and any(name == ROUTING_INDEX for _, _, name in includes(text(tree, path)))}
+    return [f"{path}: {ROUTING_INDEX} is private" for path in sorted(readers - listed)] + \
+           [f"{path}: remove it from ROUTING_INDEX_READERS" for path in sorted(listed - readers)]
 
 
 def rule_table_of_units(_tree):

@@ -76,6 +76,7 @@ def long_function(name, lines, end="}"):
 def no_lists(monkeypatch):
     """The lists of exceptions speak of the real tree."""
     monkeypatch.setattr(rules, "DISPATCHERS", {})
+    monkeypatch.setattr(rules, "ROUTING_INDEX_READERS", {})
     monkeypatch.setattr(rules, "IMPURE_EXCEPTIONS", {})
 
 
@@ -102,6 +103,7 @@ BAD = [
     ("include_direction", c_file("store/bad.c", '#include "thing.h"\n'), "no unit's path"),
     ("include_direction", c_file("store/bad.c", '#include "tests/support/unit.h"\n'), "no unit's path"),
     ("include_direction", c_file("node/proxy/io/bad.c", '#include "node/proxy/tcp/tcp.h"\n'), "above it"),
+    ("routing_index", c_file("node/app/bad.c", '#include "node/control/routing/routing_int.h"\n'), "is private"),
     ("link_direction", with_file("store/CMakeLists.txt", "skein_unit(store LINK\n  node_proxy)\n"), "node/proxy"),
     ("library_headers", c_file("gossip/core/bad.c", "#include <uv.h>\n"), "<uv.h>"),
     ("library_headers", c_file("node/tls/bad.c", "#include <uv.h>\n"), "<uv.h>"),
