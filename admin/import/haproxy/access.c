@@ -42,8 +42,8 @@ static struct rule *ambiguity_rule(struct config *config, const struct rule *rul
                                             .variable = test.variable,
                                             .definition = test.definition,
                                             .whole = true}));
-    VISIBLE(config, rule->line, "a %s header that may match and has a comma inside quotes gets 403",
-            header);
+    REPORT(config, rule->line, IMPORT_ACCESS,
+           "a %s header that may match and has a comma inside quotes gets 403", header);
     return refusal;
 }
 
@@ -65,8 +65,8 @@ static void bound_rule(struct config *config, struct list *rules, struct rule *r
             test.bound = test.subject == METHOD || test.subject == HOST ? bound : UNBOUND;
         }
         if (test.subject == HEADER && test.bound == AT_MOST) {
-            VISIBLE(config, rule->line, "a %s header with a double quote does not satisfy this ACL",
-                    test.name);
+            REPORT(config, rule->line, IMPORT_ACCESS,
+                   "a %s header with a double quote does not satisfy this ACL", test.name);
         }
         bool widens = test.subject == HOST && test.bound == AT_LEAST && test.spelling != NULL;
         if (widens && test.comparison != REGEX && strchr(test.spelling, ':') == NULL) {

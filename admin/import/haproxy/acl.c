@@ -104,11 +104,11 @@ static void add_acl(struct acl acl, struct line *line, size_t at, size_t end)
             "status|body|proto_http|http_).*";
         if (acl.section != NULL && !hap_is_http(acl.section) && acl.section->sees_no_request &&
             !line->variable && hap_matches(config, http_fetch, word(line, at)) > 0) {
-            VISIBLE(config, line,
-                    "%s never matches, because in mode tcp HAProxy usually chooses before the "
-                    "request arrives; "
-                    "for HTTP, use mode http",
-                    word(line, at));
+            REPORT(config, line, IMPORT_ROUTING,
+                   "%s never matches, because in mode tcp HAProxy usually chooses before the "
+                   "request arrives; "
+                   "for HTTP, use mode http",
+                   word(line, at));
             return;
         }
         const char *mode = hap_is_http(acl.section) ? ""

@@ -70,15 +70,17 @@ static void put_limits(struct config *config, json_t *spec, const struct section
             hap_refuse_server(config, server, "its maxconn differs from the first server's");
         }
         if (hap_number(server_option(server, "minconn")) > 0) {
-            VISIBLE(config, server->line, "minconn is left out: the limit is always %ld", limit);
+            REPORT(config, server->line, IMPORT_LIMITS,
+                   "minconn is left out: the limit is always %ld", limit);
         }
         if (!same(server_option(server, "slowstart"), server_option(leader, "slowstart"))) {
-            VISIBLE(config, server->line, "the server gets the slowstart of the first server");
+            REPORT(config, server->line, IMPORT_BALANCING,
+                   "the server gets the slowstart of the first server");
         }
     }
     if (limit > 0) {
         if (limit > LIMIT_MAX) {
-            VISIBLE(config, leader->line, "maxconn is lowered to %d", LIMIT_MAX);
+            REPORT(config, leader->line, IMPORT_LIMITS, "maxconn is lowered to %d", LIMIT_MAX);
         }
         /* In mode http, HAProxy's maxconn counts requests, also if they share a connection. */
         const char *field = same(text_at(spec, "protocol"), "Http2") ? "requestsPerEndpoint"
@@ -127,7 +129,8 @@ static void merge_endpoint(struct config *config, const struct server *server, j
                      json_integer_value(json_object_get(endpoint, "weight"));
     put(endpoint, "weight", json_incref(json_object_get(earlier, "weight")));
     if (json_equal(earlier, endpoint) && sum <= WEIGHT_MAX) {
-        NOTE(config, server->line, "this adds its weight to the earlier server with its address");
+        REPORT(config, server->line, IMPORT_APPROXIMATION,
+               "this adds its weight to the earlier server with its address");
         put(earlier, "weight", json_integer(sum));
     } else if (!has_member(endpoint, "state")) {
         LOST(config, server->line, "server %s is left out: an earlier one has its address",

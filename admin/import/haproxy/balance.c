@@ -70,9 +70,9 @@ static void record_hash(struct config *config, json_t *spec, const struct sectio
     } else if (has_member(hash, "name")) {
         const struct line *stick = hap_find(backend->settings, "stick");
         const struct line *line = stick != NULL ? stick : hap_setting(backend, "balance");
-        NOTE(config, line != NULL ? line : backend->head,
-             "Skein hashes %s%s, and the client's address if a request has none",
-             by_header ? "the whole text of " : "", text_at(hash, "name"));
+        REPORT(config, line != NULL ? line : backend->head, IMPORT_APPROXIMATION,
+               "Skein hashes %s%s, and the client's address if a request has none",
+               by_header ? "the whole text of " : "", text_at(hash, "name"));
     }
 }
 
@@ -212,9 +212,9 @@ static bool read_stick_rules(struct config *config, json_t *spec, const struct s
         return refuse(config, match, "a hash cannot be combined with balance first");
     }
     put_hash(spec, hash_of(config, is_tls_session(key) ? "src" : key));
-    VISIBLE(config, match,
-            "this becomes balance: %s for all clients; some of them move when a server returns",
-            text_at(spec, "balance"));
+    REPORT(config, match, IMPORT_BALANCING,
+           "this becomes balance: %s for all clients; some of them move when a server returns",
+           text_at(spec, "balance"));
     return true;
 }
 
@@ -248,10 +248,10 @@ static bool check_cookie(struct config *config, const struct section *backend)
     const struct line *idle =
         hap_applies_http(backend) ? hap_find(backend->settings, "cookie") : NULL;
     if (line == NULL && idle != NULL) {
-        NOTE(config, idle,
-             "cookie is left out, since no server has a value; a client's %s cookie reaches the "
-             "servers",
-             word(idle, 1));
+        REPORT(config, idle, IMPORT_APPROXIMATION,
+               "cookie is left out, since no server has a value; a client's %s cookie reaches the "
+               "servers",
+               word(idle, 1));
     }
     for (size_t at = 2; line != NULL && at < line->words.count; at++) {
         const char *name = word(line, at);
@@ -262,9 +262,8 @@ static bool check_cookie(struct config *config, const struct section *backend)
                  "name",
                  word(line, 1));
         } else if (among(name, "postonly maxidle maxlife")) {
-            VISIBLE(config, line,
-                    "%s is left out: the cookie binds a client for its whole browser session",
-                    name);
+            REPORT(config, line, IMPORT_BALANCING,
+                   "%s is left out: the cookie binds a client for its whole browser session", name);
         }
         if (among(name, "maxidle maxlife attr")) {
             at++;
@@ -323,10 +322,11 @@ json_t *hap_sticky(struct config *config, const struct section *backend)
         put(sticky, "sameSite", json_string(is_none ? "None" : "Strict"));
         put(sticky, "secure", is_none ? json_true() : NULL);
     }
-    NOTE(config, line,
-         "Skein binds clients by its own cookie %s (HttpOnly, SameSite=%s), which endpoints do not "
-         "receive; existing sessions are balanced again",
-         name, text_at_or(sticky, "sameSite", "Lax"));
+    REPORT(
+        config, line, IMPORT_APPROXIMATION,
+        "Skein binds clients by its own cookie %s (HttpOnly, SameSite=%s), which endpoints do not "
+        "receive; existing sessions are balanced again",
+        name, text_at_or(sticky, "sameSite", "Lax"));
     return sticky;
 }
 
@@ -345,7 +345,8 @@ bool hap_put_balance(struct config *config, json_t *spec, const struct section *
     for (size_t i = 0; i < ARRAY_LEN(tuning); i++) {
         const struct line *line = hap_setting(backend, tuning[i]);
         if (line != NULL) {
-            NOTE(config, line, "%s is left out: Skein's hashes are consistent", tuning[i]);
+            REPORT(config, line, IMPORT_APPROXIMATION,
+                   "%s is left out: Skein's hashes are consistent", tuning[i]);
         }
     }
     put(spec, "panicPercent", json_integer(0));

@@ -71,19 +71,19 @@ static bool read_options(struct config *config, const struct line *line, size_t 
         bool has_value = false;
         const struct keyword *row = taken == 0 ? hap_bind_keyword(name, &has_value) : NULL;
         const char *hint = row != NULL && row->hint != NULL ? row->hint : "";
-        if (taken == 0 && (row == NULL || row->class == KEYWORD_ESSENTIAL ||
-                           at + has_value == line->words.count)) {
+        if (taken == 0 &&
+            (row == NULL || row->kind == IMPORT_ERROR || at + has_value == line->words.count)) {
             LOST(config, line, "bind option %s is %s, so the port's traffic is refused%s%s", name,
-                 row != NULL && row->class == KEYWORD_ESSENTIAL ? "not supported"
-                                                                : "unknown or has no valid value",
+                 row != NULL && row->kind == IMPORT_ERROR ? "not supported"
+                                                          : "unknown or has no valid value",
                  *hint != '\0' ? "; " : "", hint);
             return false;
         }
         if (config->import->is_strict && among(name, "ciphers ciphersuites curves ecdhe")) {
             put(options, name, json_string(word(line, at + 1)));
-        } else if (row != NULL && row->class == KEYWORD_HARMLESS) {
-            NOTE(config, line, "bind option %s is left out%s%s", name, *hint != '\0' ? ": " : "",
-                 hint);
+        } else if (row != NULL && (row->flags & KEYWORD_SILENT) == 0) {
+            REPORT(config, line, IMPORT_TUNING, "bind option %s is left out%s%s", name,
+                   *hint != '\0' ? ": " : "", hint);
         }
         at += taken != 0 ? taken : 1U + has_value;
     }
@@ -168,7 +168,8 @@ static void put_versions(struct config *config, const struct line *line, const j
         put(tls, "profile", json_string(min == TLS13 ? "Modern" : "Old"));
     }
     if (max < TLS13) {
-        VISIBLE(config, line, "Skein has no highest TLS version, so clients can also use TLS 1.3");
+        REPORT(config, line, IMPORT_TLS,
+               "Skein has no highest TLS version, so clients can also use TLS 1.3");
     }
 }
 
@@ -179,7 +180,8 @@ static json_t *tls_of(struct frontends *all, struct bind *bind, const json_t *op
     json_t *tls = hap_keep(config, json_pack("{ss}", "termination", http ? "Edge" : "Stream"));
     put_versions(config, bind->line, options, tls);
     if (!import_put_ciphers(&config->draft, tls, text_at(options, "ciphers"), config->has_dhe)) {
-        VISIBLE(config, bind->line, "its cipher list selects no cipher that Skein supports");
+        REPORT(config, bind->line, IMPORT_TLS,
+               "its cipher list selects no cipher that Skein supports");
     }
     import_put_tls_names(&config->draft, tls, "ciphersuites", text_at(options, "ciphersuites"));
     import_put_tls_names(&config->draft, tls, "groups",
@@ -227,8 +229,8 @@ static void add_certificates(struct frontends *all, struct bind *bind, const cha
     json_t *found = hap_certificates(config, bind->line, below(config, all->crt_base, path));
     if (json_array_size(found) == 0) {
         bind->lacks_certificate = true;
-        import_note(config->import, IMPORT_CERTIFICATE, PLACE(config, bind->line),
-                    "%s is not beside this file; add it with skeinctl create certificate", path);
+        REPORT(config, bind->line, IMPORT_CERTIFICATE,
+               "%s is not beside this file; add it with skeinctl create certificate", path);
     }
     bind->by_name |= filters.count > 0 || !json_equal(tls, bind->entry.tls);
     for (size_t i = 0; i < filters.count; i++) {
@@ -349,7 +351,8 @@ static void read_certificates(struct frontends *all, struct bind *bind, json_t *
              "strict-sni accepts the names of certificates that are not beside this file, so "
              "those names are refused");
     } else if (bind->strict_sni) {
-        VISIBLE(config, bind->line, "with strict-sni, a Host that no certificate covers gets 421");
+        REPORT(config, bind->line, IMPORT_TLS,
+               "with strict-sni, a Host that no certificate covers gets 421");
     }
     bind->by_name |=
         bind->strict_sni || json_array_size(bind->certificates) > LISTENER_CERTIFICATES_MAX;
@@ -370,7 +373,8 @@ void hap_read_bind_options(struct frontends *all, struct bind *bind, size_t at)
         NOTE(config, bind->line, "without ssl, the TLS options of this bind have no effect");
     }
     if (same(text_at(options, "proto"), "h2")) {
-        VISIBLE(config, bind->line, "proto h2: Skein also accepts HTTP/1 on this port");
+        REPORT(config, bind->line, IMPORT_PROTOCOL,
+               "proto h2: Skein also accepts HTTP/1 on this port");
     }
 }
 

@@ -91,8 +91,7 @@ void hap_put_client_ports(struct config *config, json_t *spec, const struct sect
     put(spec, "clientPorts",
         json_pack("{si si}", "first", config->range.first, "last", config->range.last));
     if (json_object_del(spec, "passiveCheck") == 0) {
-        VISIBLE(
-            config, backend->head,
-            "observe is left out: on a range of ports, a port scan would take the servers down");
+        REPORT(config, backend->head, IMPORT_HEALTH,
+               "observe is left out: on a range of ports, a port scan would take the servers down");
     }
 }

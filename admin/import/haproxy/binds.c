@@ -151,8 +151,9 @@ static void read_listen_address(struct frontends *all, struct bind bind, const c
                          : *host == '/'            ? "unix"
                                                    : "tcp";
     if (among(family, "quic4 quic6")) {
-        VISIBLE(config, line, "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port%s",
-                config->import->is_strict ? ", and remove this line" : "");
+        REPORT(config, line, IMPORT_PROTOCOL,
+               "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port%s",
+               config->import->is_strict ? ", and remove this line" : "");
         return;
     }
     if (among(family, "unix abns abnsz")) {
@@ -255,8 +256,7 @@ static void read_bind(struct frontends *all, struct entry entry, struct line *li
 static bool needs_http_mode(const struct line *line)
 {
     const struct keyword *row = hap_keyword("frontend", word(line, 0), word(line, 1));
-    bool harmless =
-        row != NULL && (row->class == KEYWORD_NO_EFFECT || row->class == KEYWORD_HARMLESS);
+    bool harmless = row != NULL && row->kind != IMPORT_NOTE && row->kind != IMPORT_ERROR;
     return same(word(line, 0), "stats") ||
            (!harmless && !among(word(line, 0), "acl bind mode no option timeout tcp-request"));
 }
@@ -303,7 +303,8 @@ static void read_frontend(struct frontends *all, struct section *frontend)
 {
     struct config *config = all->config;
     if (!hap_is_http(frontend) && is_http_in_effect(config, frontend)) {
-        NOTE(config, frontend->head, "all its backends are in mode http, so it gets HTTP routes");
+        REPORT(config, frontend->head, IMPORT_APPROXIMATION,
+               "all its backends are in mode http, so it gets HTTP routes");
         override(config, frontend, "mode", "mode", "http");
         const struct line *forwardfor = hap_setting(frontend, "option forwardfor");
         if (forwardfor != NULL) {

@@ -26,8 +26,8 @@ static struct section *find_cache(struct config *config, const char *name)
 void hap_report_cache_test(struct config *config, const struct line *line)
 {
     if (find_cache(config, NULL) != NULL) {
-        VISIBLE(config, line,
-                "this ACL takes every response for a miss; Cache-Status reports hits");
+        REPORT(config, line, IMPORT_CACHE,
+               "this ACL takes every response for a miss; Cache-Status reports hits");
     }
 }
 
@@ -72,13 +72,13 @@ static bool check_response_edits(const struct view *view, size_t store)
         hap_depend_on(view->config, edit);
         if (edit->format != NULL ||
             hap_matches(view->config, "(?i)pragma|set-cookie|vary", edit->name) <= 0) {
-            VISIBLE(view->config, edit->line,
-                    "the route has no cache: Skein's cache would not see this change of %s",
-                    edit->name);
+            REPORT(view->config, edit->line, IMPORT_CACHE,
+                   "the route has no cache: Skein's cache would not see this change of %s",
+                   edit->name);
             return false;
         }
-        VISIBLE(view->config, edit->line, "Skein's cache still sees and obeys the server's %s",
-                edit->name);
+        REPORT(view->config, edit->line, IMPORT_CACHE,
+               "Skein's cache still sees and obeys the server's %s", edit->name);
     }
     return true;
 }
@@ -94,8 +94,8 @@ static bool check_url_edits(const struct view *view, size_t use)
         behind |= edits && i > use;
     }
     if (before && behind) {
-        VISIBLE(view->config, view->effects[use]->line,
-                "the route has no cache: rules change the URL both before and after cache-use");
+        REPORT(view->config, view->effects[use]->line, IMPORT_CACHE,
+               "the route has no cache: rules change the URL both before and after cache-use");
     }
     return !(before && behind);
 }
@@ -104,8 +104,8 @@ static json_t *read_section(struct config *config, const struct rule *use)
 {
     struct section *section = find_cache(config, use->name);
     if (section == NULL) {
-        VISIBLE(config, use->line, "the route has no cache: cache %s is not in this file",
-                use->name);
+        REPORT(config, use->line, IMPORT_CACHE,
+               "the route has no cache: cache %s is not in this file", use->name);
         return NULL;
     }
     section->used = true;
@@ -116,23 +116,24 @@ static json_t *read_section(struct config *config, const struct rule *use)
     long long largest = object != NULL ? hap_number(word(object, 1)) : 0;
     long seconds = age != NULL ? hap_number(word(age, 1)) : DEFAULT_AGE_S;
     if (size <= 0 || largest < 0 || seconds <= 0) {
-        VISIBLE(config, section->head,
-                "the route has no cache: total-max-size, max-object-size and max-age must be "
-                "positive numbers of up to nine digits");
+        REPORT(config, section->head, IMPORT_CACHE,
+               "the route has no cache: total-max-size, max-object-size and max-age must be "
+               "positive numbers of up to nine digits");
         return NULL;
     }
-    NOTE(config, total,
-         "all routes share 256 MiB of cache on each node; for %s MiB, set cache.sizeBytes of "
-         "Settings to %lld",
-         word(total, 1), size);
-    NOTE(config, section->head,
-         "Skein never stores a response with Set-Cookie, and one without a lifetime is fresh for "
-         "only a tenth of its age by Last-Modified");
-    NOTE(config, section->head,
-         "Skein also obeys CDN-Cache-Control and Surrogate-Control, even against no-store; check "
-         "what the endpoints send for a CDN");
+    REPORT(config, total, IMPORT_SETTINGS,
+           "all routes share 256 MiB of cache on each node; for %s MiB, set cache.sizeBytes of "
+           "Settings to %lld",
+           word(total, 1), size);
+    REPORT(config, section->head, IMPORT_APPROXIMATION,
+           "Skein never stores a response with Set-Cookie, and one without a lifetime is fresh for "
+           "only a tenth of its age by Last-Modified");
+    REPORT(config, section->head, IMPORT_APPROXIMATION,
+           "Skein also obeys CDN-Cache-Control and Surrogate-Control, even against no-store; check "
+           "what the endpoints send for a CDN");
     if (!same(word(hap_setting(section, "process-vary"), 1), "on")) {
-        NOTE(config, section->head, "Skein also stores responses with Vary, one for each variant");
+        REPORT(config, section->head, IMPORT_APPROXIMATION,
+               "Skein also stores responses with Vary, one for each variant");
     }
     largest = MIN(largest > 0 ? largest : size / 256, (long long)OBJECT_MAX);
     return json_pack("{s[i] so sI ss ss}", "statuses", 200, "maxTtl",

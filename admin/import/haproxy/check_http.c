@@ -267,14 +267,14 @@ static bool read_flags(struct http_probe *probe, const struct section *backend)
     struct config *config = probe->config;
     const struct line *line = hap_setting(backend, "http-check send-state");
     if (line != NULL) {
-        NOTE(config, line, "probes have no X-Haproxy-Server-State header");
+        REPORT(config, line, IMPORT_APPROXIMATION, "probes have no X-Haproxy-Server-State header");
     }
     line = hap_setting(backend, "http-check disable-on-404");
     if (line == NULL) {
         return true;
     }
     probe->fails[404] = true;
-    NOTE(config, line, "a server that responds with 404 counts as down");
+    REPORT(config, line, IMPORT_APPROXIMATION, "a server that responds with 404 counts as down");
     bool keeps_clients = hap_find(backend->settings, "stick") != NULL;
     for (const struct section *up = backend; up != NULL; up = up->defaults) {
         keeps_clients |= hap_find(up->settings, "cookie") != NULL;

@@ -142,7 +142,7 @@ static json_t *clamped(struct config *config, const struct line *line, long ms, 
 {
     long kept = MIN(MAX(ms, low), high);
     if (kept != ms) {
-        VISIBLE(config, line, "a time of the check becomes %ldms", kept);
+        REPORT(config, line, IMPORT_HEALTH, "a time of the check becomes %ldms", kept);
     }
     return hap_time(kept);
 }
@@ -158,7 +158,7 @@ static json_t *count_of(struct config *config, const struct server *server, cons
 {
     long count = hap_number(server_option(server, name));
     if (count > PROBES_MAX) {
-        VISIBLE(config, server->line, "%s is lowered to %d", name, PROBES_MAX);
+        REPORT(config, server->line, IMPORT_HEALTH, "%s is lowered to %d", name, PROBES_MAX);
     }
     return json_integer(count > 0 ? MIN(count, (long)PROBES_MAX) : otherwise);
 }
@@ -171,7 +171,8 @@ static void put_timing(struct config *config, json_t *check, const struct sectio
     long changing = interval_of(config, server, "fastinter");
     long down = interval_of(config, server, "downinter");
     if (changing != down) {
-        NOTE(config, line, "the shorter of fastinter and downinter applies in both states");
+        REPORT(config, line, IMPORT_APPROXIMATION,
+               "the shorter of fastinter and downinter applies in both states");
     }
     put(check, "interval", clamped(config, line, usual, INTERVAL_MS_MIN, INTERVAL_MS_MAX));
     put(check, "intervalDown",
@@ -283,8 +284,8 @@ static void put_override(struct config *config, struct server *server, json_t *o
     }
     json_t *timeout = json_object_get(shared, "timeout");
     if (!json_equal(json_object_get(own, "timeout"), timeout)) {
-        VISIBLE(config, server->line, "probes time out after %s, as those of the first server do",
-                text_of(timeout));
+        REPORT(config, server->line, IMPORT_HEALTH,
+               "probes time out after %s, as those of the first server do", text_of(timeout));
         put(own, "timeout", json_incref(timeout));
     }
     if (!json_equal(own, shared)) {

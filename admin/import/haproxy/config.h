@@ -182,18 +182,10 @@ static inline const char *word(const struct line *line, size_t idx)
 
 #define PLACE(config, at)                                                                          \
     ((struct import_place){(at)->file != NULL ? (at)->file : (config)->file, (at)->number})
-#define NOTE(config, at, ...)                                                                      \
-    import_note((config)->import, IMPORT_NOTE, PLACE(config, at), __VA_ARGS__)
-#define LOST(config, at, ...)                                                                      \
-    import_note((config)->import, IMPORT_ERROR, PLACE(config, at), __VA_ARGS__)
-
-/* A difference that a client can see. It is an error with --strict. */
-#define VISIBLE(config, at, ...)                                                                   \
-    import_note((config)->import, IMPORT_DIFFERENCE, PLACE(config, at), __VA_ARGS__)
-
-/* The same in a status or a body, which is also an error with --name. */
-#define DIFFERS(config, at, ...)                                                                   \
-    import_note((config)->import, IMPORT_STATUS, PLACE(config, at), __VA_ARGS__)
+#define REPORT(config, at, kind, ...)                                                              \
+    import_note((config)->import, kind, PLACE(config, at), __VA_ARGS__)
+#define NOTE(config, at, ...) REPORT(config, at, IMPORT_NOTE, __VA_ARGS__)
+#define LOST(config, at, ...) REPORT(config, at, IMPORT_ERROR, __VA_ARGS__)
 
 #define hap_spend(config, work)        draft_spend(&(config)->draft, work)
 #define hap_new(config, size)          draft_new(&(config)->draft, size)
@@ -314,13 +306,6 @@ void hap_translate_frontends(struct config *config, const struct list *frontends
 
 /* Decides what it means that no translator has used a line of haproxy.cfg. */
 
-enum keyword_class {
-    KEYWORD_NO_EFFECT,
-    KEYWORD_HARMLESS,  /* cannot affect routing, health, access or what the endpoint receives */
-    KEYWORD_ON_DEMAND, /* the translators read it wherever it matters */
-    KEYWORD_ESSENTIAL, /* an error if it is in effect and no translator has used it */
-};
-
 /* The conditions under which HAProxy applies a keyword of a proxy. */
 enum {
     KEYWORD_FRONTEND = 1,
@@ -332,14 +317,15 @@ enum {
     KEYWORD_NO_NEGATION = 64, /* HAProxy refuses `no` before this option */
     KEYWORD_CHECK_TYPE = 128, /* replaces every other option with this flag */
     KEYWORD_CLOSES = 256,     /* never translated, so a frontend that has it refuses all traffic */
-    KEYWORD_RESPONDS = 512,   /* changes the status or the body of an error */
-    KEYWORD_VISIBLE = 1024,   /* a client can see in another way that it is left out */
+    KEYWORD_SILENT = 512,     /* has no effect, and needs no message */
 };
 
 struct keyword {
     const char *sections; /* "proxy" stands for defaults, frontend, listen and backend */
     const char *head;     /* the first word, if the names are second words; or NULL */
-    enum keyword_class class;
+    /* Of the message if the line is in effect and no translator has used it. IMPORT_NOTE means that
+     * the translators read it wherever it matters. */
+    enum import_kind kind;
     unsigned flags;
     const char *names; /* space-separated; one that ends with a dot or a dash is a prefix */
     const char *hint;  /* what to use in Skein, or NULL */

@@ -298,7 +298,7 @@ static const char *fetch_value(const struct view *view, const struct line *line,
     }
     for (size_t i = 0; i < ARRAY_LEN(similar); i++) {
         if (among(fetch->name, similar[i][0])) {
-            NOTE(config, line, "%s becomes %s", fetch->name, similar[i][2]);
+            REPORT(config, line, IMPORT_APPROXIMATION, "%s becomes %s", fetch->name, similar[i][2]);
             return similar[i][1];
         }
     }
@@ -372,7 +372,8 @@ static const char *convert(const struct view *view, const struct line *line, con
     const char *text = is_host ? view->host : hap_constant(config, template);
     if (text == NULL && same(template, HOST_HEADER) && removes_www(call)) {
         if (*call_arg(call, 2) == '\0') {
-            VISIBLE(config, line, "the prefix www. is also removed if it has capitals");
+            REPORT(config, line, IMPORT_ROUTING,
+                   "the prefix www. is also removed if it has capitals");
         }
         return "%{request.header.host:withoutWww}";
     }

@@ -157,9 +157,9 @@ static struct rule *require_server_name(struct config *config, const struct line
         .line = unconst(line), .action = DENY, .value = hap_keep(config, hap_respond(421))};
     struct test other = {.subject = VALUE, .name = SERVER_NAME, .value = host, .negated = true};
     hap_push(config, &rule->tests, hap_test(config, other));
-    VISIBLE(config, line,
-            "a request for the name of a certificate gets 421 on a connection with another server "
-            "name");
+    REPORT(config, line, IMPORT_TLS,
+           "a request for the name of a certificate gets 421 on a connection with another server "
+           "name");
     return rule;
 }
 

@@ -90,8 +90,8 @@ json_t *hap_certificates(struct config *config, const struct line *line, const c
             key = text != NULL ? text : "";
         }
         if (*chain != '\0' && *key == '\0') {
-            import_note(config->import, IMPORT_CERTIFICATE, PLACE(config, line),
-                        "%s is left out, because its key was not found", basename(file));
+            REPORT(config, line, IMPORT_CERTIFICATE,
+                   "%s is left out, because its key was not found", basename(file));
         }
         if (*chain != '\0' && *key != '\0' && json_object_get(config->certificates, file) == NULL) {
             const struct tls_cert_source pair = {.chain = chain, .key = key};

@@ -131,7 +131,7 @@ static void put_compression(struct config *config, json_t *spec, const struct se
         return;
     }
     if (hap_position(line, 2, "gzip") == line->words.count) {
-        VISIBLE(config, line, "responses are compressed with gzip instead");
+        REPORT(config, line, IMPORT_PROTOCOL, "responses are compressed with gzip instead");
     }
     json_t *compression = hap_object(spec, "compression");
     put(compression, "algorithms", json_pack("[s]", "Gzip"));
@@ -159,8 +159,8 @@ static void put_compression(struct config *config, json_t *spec, const struct se
     key = "compression offload"; /* HAProxy ignores it in a defaults section */
     if (compression_line(frontend, backend, key, key) != NULL &&
         (hap_find(frontend->settings, key) != NULL || hap_find(backend->settings, key) != NULL)) {
-        NOTE(config, compression_line(frontend, backend, key, key),
-             "Accept-Encoding is also removed from requests that do not accept gzip");
+        REPORT(config, compression_line(frontend, backend, key, key), IMPORT_APPROXIMATION,
+               "Accept-Encoding is also removed from requests that do not accept gzip");
         add_request_edit(spec, json_pack("{ss ss}", "action", "Delete", "name", "Accept-Encoding"));
     }
 }

@@ -37,8 +37,9 @@ static void read_limit(struct config *config, struct line *line)
             line->used = true;
         }
         if (same(word(line, 0), limits[i].keyword) && value > limits[i].most) {
-            DIFFERS(config, line, "%s is above Skein's maximum of %ld; larger requests are refused",
-                    limits[i].keyword, limits[i].most);
+            REPORT(config, line, IMPORT_STATUS,
+                   "%s is above Skein's maximum of %ld; larger requests are refused",
+                   limits[i].keyword, limits[i].most);
         }
     }
 }

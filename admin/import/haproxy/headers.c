@@ -66,7 +66,8 @@ static const char *read_replace(struct config *config, struct rule *rule, const 
     }
     bool any = among(regex, ANY_VALUE " " WHOLE_VALUE);
     if (!is_host) {
-        NOTE(config, line, "several %s lines in one request become one", rule->name);
+        REPORT(config, line, IMPORT_APPROXIMATION, "several %s lines in one request become one",
+               rule->name);
     }
     if (!is_host || !any) {
         rule->guard =
@@ -118,9 +119,10 @@ static const char *read_hsts(struct config *config, struct rule *rule, const str
         return "Skein can only set this header to a fixed value with max-age";
     }
     age += strlen("max-age=");
-    NOTE(config, line,
-         "Strict-Transport-Security is sent only by routes with TLS; behind a proxy that ends TLS, "
-         "set hsts and trustedProxies in Settings");
+    REPORT(
+        config, line, IMPORT_APPROXIMATION,
+        "Strict-Transport-Security is sent only by routes with TLS; behind a proxy that ends TLS, "
+        "set hsts and trustedProxies in Settings");
     rule->value = hap_keep(
         config, json_pack("{so sb sb}", "maxAge",
                           json_sprintf("%lds", strtol(age + (*age == '"'), NULL, 10)),
@@ -153,8 +155,8 @@ const char *hap_read_header(struct config *config, struct rule *rule, const stru
         (is_header(rule, "Connection") || is_header(rule, "Keep-Alive") ||
          is_header(rule, "Upgrade") ||
          (deletes && (is_header(rule, "Proxy") || is_header(rule, "Proxy-Connection"))))) {
-        NOTE(config, line, "%s is left out: Skein controls the %s header", word(line, 1),
-             rule->name);
+        REPORT(config, line, IMPORT_APPROXIMATION, "%s is left out: Skein controls the %s header",
+               word(line, 1), rule->name);
         return NULL;
     }
     if (rule->action == EDIT_RESPONSE && is_header(rule, "Strict-Transport-Security")) {
@@ -237,7 +239,8 @@ void hap_absorb_response_tests(struct config *config, struct rule *rule)
         } else if (own && test->negated && among(action, "Set Add")) {
             put(rule->value, "action", json_string("SetIfAbsent"));
         } else if (own && test->negated && is_hsts) {
-            VISIBLE(config, rule->line, "Strict-Transport-Security also replaces that of a server");
+            REPORT(config, rule->line, IMPORT_HEADERS,
+                   "Strict-Transport-Security also replaces that of a server");
         } else if (!own || test->negated || !(same(action, "Delete") || rule->pattern != NULL)) {
             hap_push(config, &rule->tests, tests.items[i]);
         }
@@ -299,9 +302,9 @@ const char *hap_read_source(struct config *config, struct rule *rule, const stru
              rule->name);
         trusted = hap_keep(config, json_pack("[ss]", "0.0.0.0/0", "::/0"));
     }
-    VISIBLE(config, line,
-            "a request gets 403 if %s is empty or has a malformed address, such as 010.0.0.1",
-            rule->name);
+    REPORT(config, line, IMPORT_ACCESS,
+           "a request gets 403 if %s is empty or has a malformed address, such as 010.0.0.1",
+           rule->name);
     *any = (struct list){0};
     hap_push(config, any, tests);
     rule->value = hap_keep(

@@ -15,10 +15,11 @@
 #define CLOSES KEYWORD_CLOSES
 #define CHECK  (KEYWORD_BACKEND | KEYWORD_CHECK)
 
-#define SILENT    KEYWORD_NO_EFFECT
-#define HARMLESS  KEYWORD_HARMLESS
-#define ON_DEMAND KEYWORD_ON_DEMAND
-#define ESSENTIAL KEYWORD_ESSENTIAL
+#define SILENT KEYWORD_SILENT
+
+#define HARMLESS  IMPORT_TUNING
+#define ON_DEMAND IMPORT_NOTE
+#define ESSENTIAL IMPORT_ERROR
 
 static const struct keyword keywords[] = {
     /* The process, its resources, logs and libraries. */
@@ -80,7 +81,7 @@ static const struct keyword keywords[] = {
     {"log-forward", NULL, ESSENTIAL, 0, "bind dgram-bind", "Skein does not relay syslog"},
 
     /* Options. */
-    {"proxy", "option", SILENT, BOTH,
+    {"proxy", "option", HARMLESS, BOTH | SILENT,
      "clitcpka srvtcpka tcpka http-keep-alive http-use-htx http-no-delay splice-auto "
      "splice-request splice-response tcp-smart-accept tcp-smart-connect",
      NULL},
@@ -94,7 +95,7 @@ static const struct keyword keywords[] = {
     {"proxy", "option", HARMLESS, BOTH,
      "httpclose forceclose http-server-close http-pretend-keepalive http-use-proxy-header",
      "Skein keeps connections alive"},
-    {"proxy", "option", HARMLESS, FRONT | HTTP | KEYWORD_VISIBLE,
+    {"proxy", "option", IMPORT_PROTOCOL, FRONT | HTTP,
      "accept-invalid-http-request accept-unsafe-violations-in-http-request",
      "Skein refuses malformed messages, but accepts UTF-8 in a URL without this option"},
     {"proxy", "option", ON_DEMAND, BOTH,
@@ -130,22 +131,21 @@ static const struct keyword keywords[] = {
     {"proxy", "tcp-request", ESSENTIAL, FRONT | ADDS, "connection session", NULL},
     {"proxy", "tcp-request", ESSENTIAL, BOTH | ADDS, "content", NULL},
     {"proxy", "tcp-response", ESSENTIAL, BACK | ADDS, "content", NULL},
-    {"proxy", NULL, SILENT, BOTH, "description id guid", NULL},
+    {"proxy", NULL, HARMLESS, BOTH | SILENT, "description id guid", NULL},
     {"proxy", NULL, HARMLESS, BOTH,
      "backlog bind-process capture clitcpka-cnt clitcpka-idle clitcpka-intvl declare "
      "dynamic-cookie-key email-alert error-log-format fullconn grace http-reuse log log-format "
      "log-format-sd log-steps log-tag max-keep-alive-queue max-session-srv-conns quic-initial "
      "srvtcpka-cnt srvtcpka-idle srvtcpka-intvl stick-table unique-id-format",
      NULL},
-    {"proxy", NULL, HARMLESS, BACK | KEYWORD_VISIBLE,
-     "load-server-state-from-file server-state-file-name",
+    {"proxy", NULL, IMPORT_HEALTH, BACK, "load-server-state-from-file server-state-file-name",
      "the cluster stores the state of endpoints"},
-    {"proxy", NULL, HARMLESS, FRONT | KEYWORD_VISIBLE, "rate-limit",
+    {"proxy", NULL, IMPORT_LIMITS, FRONT, "rate-limit",
      "clients queue only at listen.maxConnections of a node"},
     {"proxy", NULL, HARMLESS, BOTH, "maxconn",
      "clients queue only at listen.maxConnections of a node, or at the maxconn of a server"},
-    {"proxy", NULL, HARMLESS, BOTH | HTTP | ADDS | KEYWORD_RESPONDS,
-     "errorloc errorloc302 errorloc303", "see errorPages of a Route or of Settings"},
+    {"proxy", NULL, IMPORT_STATUS, BOTH | HTTP | ADDS, "errorloc errorloc302 errorloc303",
+     "see errorPages of a Route or of Settings"},
     {"proxy", NULL, ON_DEMAND, BOTH,
      "acl compression default-server default_backend disabled enabled errorfile errorfiles mode "
      "http-error unique-id-header",
@@ -177,8 +177,8 @@ static const struct keyword keywords[] = {
 /* The options of a bind line that bind_options.c does not read. The head tells whether an
  * option has a value. */
 static const struct keyword bind_keywords[] = {
-    {"bind", NULL, SILENT, 0, "defer-accept no-ca-names", NULL},
-    {"bind", "value", SILENT, 0, "name id guid-prefix label", NULL},
+    {"bind", NULL, HARMLESS, SILENT, "defer-accept no-ca-names", NULL},
+    {"bind", "value", HARMLESS, SILENT, "name id guid-prefix label", NULL},
     {"bind", NULL, HARMLESS, 0, "tfo allow-0rtt prefer-client-ciphers quic-force-retry", NULL},
     {"bind", "value", HARMLESS, 0,
      "backlog cc gid group idle-ping maxconn mode mss nice npn process quic-cc-algo quic-socket "

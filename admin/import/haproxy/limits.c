@@ -255,12 +255,13 @@ static const char *check_table(struct config *config, const struct line *table, 
                         ? hap_milliseconds(hap_keep(config, hap_duration(config, table, expiry)))
                         : 0;
     if (lifetime > 0 && lifetime < hap_milliseconds(json_object_get(limit, "window"))) {
-        VISIBLE(config, table,
-                "expire is left out: an idle client's count lasts for the whole period");
+        REPORT(config, table, IMPORT_LIMITS,
+               "expire is left out: an idle client's count lasts for the whole period");
     }
     const char *type = hap_option(table, 1, "type");
     if (has_member(limit, "header") && among(type, "ip ipv6")) {
-        VISIBLE(config, table, "a header value that is not an address is counted too");
+        REPORT(config, table, IMPORT_LIMITS,
+               "a header value that is not an address is counted too");
     }
     return has_member(limit, "header") && same(type, "integer")
                ? "a header that is counted as an integer"
@@ -294,9 +295,9 @@ static const char *read_limit(struct config *config, const struct section *secti
         return "a counter that is tracked only later";
     }
     if (per_connection) {
-        VISIBLE(config, rule->line,
-                "Skein counts concurrent requests, and one HTTP/2 connection can carry many; "
-                "limits.connectionsPerClient of Settings counts connections");
+        REPORT(config, rule->line, IMPORT_LIMITS,
+               "Skein counts concurrent requests, and one HTTP/2 connection can carry many; "
+               "limits.connectionsPerClient of Settings counts connections");
     }
     bool is_counted = precedes(first, rule->line) && !(counts_requests && layer_of(rule->line) < 2);
     json_int_t amount = integer_at(counter, "limit") + !is_counted;
@@ -439,15 +440,16 @@ static void add_header_rules(struct config *config, struct list *rules, const st
                          .guards_key = true};
     struct list tests = with_test(config, counted, value);
     add_rule(config, rules, rule, &tests, (struct test){.subject = ALWAYS, .unseen = test.unseen});
-    VISIBLE(config, rule->line, "a request with several %s values is always refused", header);
+    REPORT(config, rule->line, IMPORT_ACCESS, "a request with several %s values is always refused",
+           header);
     if (!among(hap_option(table, 1, "type"), "string binary")) {
         return;
     }
     long len = hap_number(hap_option(table, 1, "len"));
     len = len > 0 ? MIN(len, (long)KEY_BYTES_MAX) : KEY_BYTES_DEFAULT;
-    VISIBLE(config, table,
-            "all %s values of more than %ld bytes share one count; raise len if they are usual",
-            header, len);
+    REPORT(config, table, IMPORT_LIMITS,
+           "all %s values of more than %ld bytes share one count; raise len if they are usual",
+           header, len);
     value.comparison = REGEX;
     value.value = hap_printf(config, "^.{%ld}", len + 1);
     tests = with_test(config, counted, value);

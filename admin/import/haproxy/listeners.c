@@ -45,11 +45,11 @@ static void name_setting_to_move(struct config *config, const struct bind *bind)
         bool shares = is_traffic && bind->has_routes && !has_address(bind, "0.0.0.0") &&
                       !has_address(bind, "::");
         if (bind->entry.port <= own[i].port && own[i].port <= bind->last_port && !shares) {
-            NOTE(config, bind->line,
-                 "required setting: on each node, set %s to %sanother port than %ld; until then, "
-                 "this %s stays PortNotAvailable",
-                 own[i].setting, is_traffic ? "[] or to " : "", own[i].port,
-                 bind->has_routes ? "Listener" : "TcpRoute");
+            REPORT(config, bind->line, IMPORT_SETTINGS,
+                   "required setting: on each node, set %s to %sanother port than %ld; until then, "
+                   "this %s stays PortNotAvailable",
+                   own[i].setting, is_traffic ? "[] or to " : "", own[i].port,
+                   bind->has_routes ? "Listener" : "TcpRoute");
         }
     }
 }
@@ -62,7 +62,8 @@ static json_t *tcp_tls(struct config *config, const struct bind *bind)
         const char *name =
             import_name(config->import, "Certificate", config->import->namespace_,
                         word(bind->entry.frontend->head, 1), hap_new(config, IMPORT_NAME_SIZE));
-        VISIBLE(config, bind->line, "handshakes fail until you create the Certificate %s", name);
+        REPORT(config, bind->line, IMPORT_CERTIFICATE,
+               "handshakes fail until you create the Certificate %s", name);
         certificate = json_string(name);
     }
     (void)json_object_del(tls, "termination");
@@ -161,19 +162,20 @@ static void use_node_listener(struct frontends *all, struct bind *bind, const ch
         if (same(address, "::")) {
             import_add_ipv6(config->import, PLACE(config, bind->line), bind->entry.tls != NULL);
         } else if (ipv6 && !has_address(bind, "::")) {
-            VISIBLE(config, bind->line, "%s is served only if listen.%s of the node has it",
-                    address, bind->entry.listener);
+            REPORT(config, bind->line, IMPORT_LISTENERS,
+                   "%s is served only if listen.%s of the node has it", address,
+                   bind->entry.listener);
         }
     }
-    NOTE(config, bind->line,
-         "required setting: listen.%s of each node serves this port; set it to [%s]",
-         bind->entry.listener, value);
+    REPORT(config, bind->line, IMPORT_SETTINGS,
+           "required setting: listen.%s of each node serves this port; set it to [%s]",
+           bind->entry.listener, value);
     const char *non_tls = non_tls_backend(all, bind);
     if (non_tls != NULL) {
-        NOTE(config, bind->line,
-             "required setting: to forward clients without TLS, add tls.nonTls: {namespace: %s, "
-             "backend: %s} to Settings",
-             config->import->namespace_, non_tls);
+        REPORT(config, bind->line, IMPORT_SETTINGS,
+               "required setting: to forward clients without TLS, add tls.nonTls: {namespace: %s, "
+               "backend: %s} to Settings",
+               config->import->namespace_, non_tls);
     }
 }
 
@@ -299,8 +301,9 @@ static void examine(struct frontends *all, struct section *backend)
         draft_map_set(all->loops, stand_in, target);
         backend->used = false;
         target->merged = target->by_name = true;
-        NOTE(config, line, "the routes of %s are served directly on the port of the SNI frontend",
-             word(target->entry.frontend->head, 1));
+        REPORT(config, line, IMPORT_APPROXIMATION,
+               "the routes of %s are served directly on the port of the SNI frontend",
+               word(target->entry.frontend->head, 1));
     }
 }
 

@@ -304,11 +304,10 @@ bool hap_put_effects(const struct view *view, json_t *spec, bool local)
             put(spec, "hsts", view->entry->tls != NULL ? json_incref(rule->value) : NULL);
             /* Without any certificate, a proxy in front ends TLS, and its clients get the header.
              */
-            if (config->import->is_strict && view->entry->tls == NULL &&
-                json_object_size(config->certificates) == 0) {
-                VISIBLE(config, rule->line,
-                        "no port has a certificate, so Strict-Transport-Security is not sent; move "
-                        "it to hsts in Settings");
+            if (view->entry->tls == NULL && json_object_size(config->certificates) == 0) {
+                REPORT(config, rule->line, IMPORT_HEADERS,
+                       "no port has a certificate, so Strict-Transport-Security is not sent; move "
+                       "it to hsts in Settings");
             }
         } else if (same(rule->name, UNUSUAL_HEADERS)) {
             put(spec, "dropUnusualHeaders", json_true());

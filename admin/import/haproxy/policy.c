@@ -116,16 +116,17 @@ static bool add_limit(struct config *config, json_t *policies, const struct rule
         json_t *page = hap_page_of(config, rule);
         json_t *pages = json_object_get(policies, "errorPages");
         if (page == NULL) {
-            DIFFERS(config, rule->line, "clients above the limit get Skein's page; see errorPages");
+            REPORT(config, rule->line, IMPORT_STATUS,
+                   "clients above the limit get Skein's page; see errorPages");
         } else {
             put(policies, "errorPages", pages != NULL ? json_copy(pages) : json_array());
             (void)json_array_append(json_object_get(policies, "errorPages"), page);
         }
     }
     if (json_object_get(limit, "requests") != NULL) {
-        NOTE(config, rule->line,
-             "the limit becomes a token bucket, which does not count the requests "
-             "that an earlier rule has ended");
+        REPORT(config, rule->line, IMPORT_APPROXIMATION,
+               "the limit becomes a token bucket, which does not count the requests "
+               "that an earlier rule has ended");
     }
     json_t *earlier = json_object_get(policies, "rateLimits");
     for (size_t i = 0; i < json_array_size(earlier); i++) {
@@ -221,7 +222,8 @@ bool hap_check_hash(const struct view *view, const struct section *backend)
     const json_t *fields = hap_route_fields(backend);
     const struct rule *cookies = hap_last_edit(view, "cookie");
     if (cookies != NULL && has_member(fields, "sticky")) {
-        NOTE(view->config, cookies->line, "Skein reads its persistence cookie before this edit");
+        REPORT(view->config, cookies->line, IMPORT_APPROXIMATION,
+               "Skein reads its persistence cookie before this edit");
     }
     const json_t *hash = json_object_get(fields, "hash");
     const struct rule *change = last_change(view, hash);

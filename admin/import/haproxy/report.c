@@ -185,33 +185,21 @@ static void report_essential(struct config *config, const struct line *line,
 enum { DEFAULT_HEAD_MS = 10000, DEFAULT_KEEP_ALIVE_MS = 300000 }; /* of Settings */
 enum { CAPACITY_MIN = 1000 }; /* a lower maxconn protects the servers, not HAProxy itself */
 
-static bool is_visible(struct config *config, const struct section *section,
-                       const struct line *line, const struct keyword *row)
+/* The kind of difference if a line of a proxy is left out. */
+static enum import_kind kind_of(struct config *config, const struct section *section,
+                                const struct line *line, const struct keyword *row)
 {
-    if ((row->flags & (KEYWORD_RESPONDS | KEYWORD_VISIBLE)) != 0) {
-        return true;
-    }
-    if (!config->import->is_strict) { /* the lines below then get the usual note */
-        return false;
-    }
     const char *argument = word(line, 1);
     if (same(word(line, 0), "timeout") &&
         among(argument, "http-request client-hs http-keep-alive")) {
         long ms = hap_milliseconds(hap_keep(config, hap_duration(config, line, word(line, 2))));
-        return ms > (same(argument, "http-keep-alive") ? DEFAULT_KEEP_ALIVE_MS : DEFAULT_HEAD_MS);
+        return ms > (same(argument, "http-keep-alive") ? DEFAULT_KEEP_ALIVE_MS : DEFAULT_HEAD_MS)
+                   ? IMPORT_TIMEOUTS
+                   : row->kind;
     }
-    return same(word(line, 0), "maxconn") && !same(word(section->head, 0), "backend") &&
-           hap_number(argument) > 0 && hap_number(argument) < CAPACITY_MIN;
-}
-
-static void report_visible(struct config *config, struct line *line, const struct keyword *row)
-{
-    line->used = true;
-    if ((row->flags & KEYWORD_RESPONDS) != 0) {
-        DIFFERS(config, line, "%s is left out: %s", name_of(config, line), row->hint);
-    } else {
-        VISIBLE(config, line, "%s is left out: %s", name_of(config, line), row->hint);
-    }
+    bool limits = same(word(line, 0), "maxconn") && !same(word(section->head, 0), "backend") &&
+                  hap_number(argument) > 0 && hap_number(argument) < CAPACITY_MIN;
+    return limits ? IMPORT_LIMITS : row->kind;
 }
 
 /* Adds the lines that it reports to `reported`. Returns false if there is one. */
@@ -228,13 +216,17 @@ static bool report_proxy(struct config *config, struct section *section, struct 
             struct line *line = up->lines.items[i];
             const struct keyword *row =
                 line->used || same(word(line, 0), "no") ? NULL : keyword_of(up, line);
-            if (row != NULL && is_visible(config, section, line, row) &&
-                is_in_effect(config, &proxy, up, line, row)) {
-                report_visible(config, line, row);
-            } else if (row != NULL && row->class == KEYWORD_ESSENTIAL &&
-                       is_in_effect(config, &proxy, up, line, row)) {
+            enum import_kind kind = row != NULL ? kind_of(config, section, line, row) : IMPORT_NOTE;
+            if (kind == IMPORT_NOTE || kind == IMPORT_TUNING ||
+                !is_in_effect(config, &proxy, up, line, row)) {
+                continue;
+            }
+            if (kind == IMPORT_ERROR) {
                 report_essential(config, line, row);
                 hap_push(config, reported, line);
+            } else {
+                line->used = true;
+                REPORT(config, line, kind, "%s is left out: %s", name_of(config, line), row->hint);
             }
         }
     }
@@ -339,15 +331,15 @@ static void report_line(struct config *config, const struct section *section, st
              kind);
     } else if (error != NULL) {
         LOST(config, line, "%s %s", name_of(config, line), error);
-    } else if (line->used || row->class == KEYWORD_NO_EFFECT || same(word(line, 0), "no")) {
+    } else if (line->used || (row->flags & KEYWORD_SILENT) != 0 || same(word(line, 0), "no")) {
         return;
-    } else if (row->class == KEYWORD_ESSENTIAL && !in_proxy) {
+    } else if (row->kind == IMPORT_ERROR && !in_proxy) {
         report_essential(config, line, row);
-    } else if (imported && row->class == KEYWORD_HARMLESS) {
-        NOTE(config, line, "%s%s is left out%s%s",
-             same(kind, "global") ? "the process setting " : "",
-             in_proxy ? name_of(config, line) : word(line, 0), row->hint != NULL ? ": " : "",
-             row->hint != NULL ? row->hint : "");
+    } else if (imported && row->kind != IMPORT_NOTE && row->kind != IMPORT_ERROR) {
+        REPORT(config, line, IMPORT_TUNING, "%s%s is left out%s%s",
+               same(kind, "global") ? "the process setting " : "",
+               in_proxy ? name_of(config, line) : word(line, 0), row->hint != NULL ? ": " : "",
+               row->hint != NULL ? row->hint : "");
     } else if (imported) {
         NOTE(config, line, "%s is overridden or unused", name_of(config, line));
     }

@@ -57,21 +57,23 @@ static json_t *read_section(struct config *config, struct section *section)
         line->used = true;
         const char *address = address_of(config, line);
         if (address == NULL) {
-            VISIBLE(config, line, "nameserver %s: write an IP address and a port instead of %s",
-                    word(line, 1), word(line, 2));
+            REPORT(config, line, IMPORT_DNS,
+                   "nameserver %s: write an IP address and a port instead of %s", word(line, 1),
+                   word(line, 2));
             return NULL;
         }
         if (json_array_size(hap_array(fields, "nameservers")) == NAMESERVERS_MAX) {
-            VISIBLE(config, line, "only the first %d name servers are used", NAMESERVERS_MAX);
+            REPORT(config, line, IMPORT_DNS, "only the first %d name servers are used",
+                   NAMESERVERS_MAX);
         } else {
             (void)json_array_append_new(hap_array(fields, "nameservers"), json_string(address));
         }
     }
     const struct line *system = hap_setting(section, "parse-resolv-conf");
     if (system != NULL && has_member(fields, "nameservers")) {
-        VISIBLE(config, system,
-                "a Backend uses either its own name servers or those of /etc/resolv.conf; replace "
-                "parse-resolv-conf with nameserver lines, or remove those");
+        REPORT(config, system, IMPORT_DNS,
+               "a Backend uses either its own name servers or those of /etc/resolv.conf; replace "
+               "parse-resolv-conf with nameserver lines, or remove those");
         return NULL;
     }
     long hold = 0;
@@ -111,9 +113,10 @@ void hap_put_resolvers(struct config *config, json_t *spec, const struct list *s
         json_t *own = json_object_get(fields, "nameservers");
         json_t *first = json_object_get(shared, "nameservers");
         if (fields == NULL || (own != first && !json_equal(own, first))) {
-            VISIBLE(config, server->line, "its resolvers %s, so the nodes use /etc/resolv.conf",
-                    fields == NULL ? "are missing or not translated"
-                                   : "differ from the first server's");
+            REPORT(config, server->line, IMPORT_DNS,
+                   "its resolvers %s, so the nodes use /etc/resolv.conf",
+                   fields == NULL ? "are missing or not translated"
+                                  : "differ from the first server's");
             return;
         }
     }

@@ -212,7 +212,8 @@ const char *hap_read_return(struct config *config, const struct section *section
         } else if (same(option, "hdr") &&
                    hap_matches(config, "(?i)content-(?:length|type)|transfer-encoding|connection",
                                operand) > 0) {
-            NOTE(config, line, "hdr %s is left out: the router controls this header", operand);
+            REPORT(config, line, IMPORT_APPROXIMATION,
+                   "hdr %s is left out: the router controls this header", operand);
         } else if (same(option, "hdr")) {
             add_header(rule->value, operand, word(line, at), false);
         } else if (kind == NULL &&
@@ -244,7 +245,8 @@ json_t *hap_page_of(struct config *config, const struct rule *rule)
         return NULL;
     }
     if (json_object_get(rule->value, "headers") != NULL) {
-        VISIBLE(config, rule->line, "of an error page's headers, only Content-Type is kept");
+        REPORT(config, rule->line, IMPORT_ERROR_PAGE,
+               "of an error page's headers, only Content-Type is kept");
     }
     json_t *page = hap_keep(config, json_copy(json_object_get(rule->value, "respond")));
     put(page, "body", json_string(body));

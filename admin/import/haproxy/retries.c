@@ -45,8 +45,8 @@ void hap_put_passive_check(struct config *config, json_t *spec, const struct sec
     for (size_t i = 0; i < servers->count; i++) {
         const struct server *server = servers->items[i];
         if (error_limit(backend, server) != limit && !server_is(server, "backup")) {
-            VISIBLE(config, server->line,
-                    "its observe options differ from the first server's, which apply");
+            REPORT(config, server->line, IMPORT_HEALTH,
+                   "its observe options differ from the first server's, which apply");
         }
     }
     const json_t *check = json_object_get(spec, "healthCheck");
@@ -109,8 +109,8 @@ static bool protects_methods(struct config *config, struct section *section)
             struct line *line = up->lines.items[i];
             if (same(word(line, 1), "disable-l7-retry") &&
                 !tests_only_methods(config, section, line)) {
-                VISIBLE(config, line,
-                        "disable-l7-retry is supported only for methods such as POST");
+                REPORT(config, line, IMPORT_RETRIES,
+                       "disable-l7-retry is supported only for methods such as POST");
             }
         }
         found |= has_rule;

@@ -92,8 +92,8 @@ static const char *replace_path(struct config *config, struct rule *rule, const 
     stem = stem != NULL ? stem : hap_between(config, regex, "", "(.*)$");
     if (stem != NULL && groups == 1 && same(replacement, "$1") && stem[*stem == '^'] == '/' &&
         strpbrk(stem, "|?*+") == NULL && stem[strlen(stem) - 1] != '/') {
-        VISIBLE(config, rule->line,
-                "only whole segments are removed, so that the path stays valid");
+        REPORT(config, rule->line, IMPORT_ROUTING,
+               "only whole segments are removed, so that the path stays valid");
         regex = hap_printf(config, "%s(?:/|$)(.*)", stem);
         replacement = "/$1";
     }
@@ -115,7 +115,8 @@ static const char *check_target_regex(struct config *config, const struct rule *
         return "the expression must match only in the path";
     }
     if (*rest != '\0' && !among(rest, "(.*) (.*)$ /?(.*) [/]?(.*) (/.*) (/.*)$")) {
-        VISIBLE(config, rule->line, "the expression is applied to the path, and not to the query");
+        REPORT(config, rule->line, IMPORT_ROUTING,
+               "the expression is applied to the path, and not to the query");
     }
     return NULL;
 }

@@ -31,7 +31,8 @@ static json_t *parse_page(struct config *config, const struct line *line, const 
         } else if (strncasecmp(field, "content-length:", 15) != 0 &&
                    strncasecmp(field, "connection:", 11) != 0 &&
                    strncasecmp(field, "cache-control:", 14) != 0) {
-            VISIBLE(config, line, "of the error file's headers, only Content-Type is kept");
+            REPORT(config, line, IMPORT_ERROR_PAGE,
+                   "of the error file's headers, only Content-Type is kept");
         }
     }
     bool valid = rest != NULL && strlen(rest) <= PAGE_BYTES_MAX &&
@@ -55,14 +56,13 @@ static json_t *page_of(struct frontends *all, struct line *line)
         if (text == NULL) {
             bool is_stock = same(word(line, 2),
                                  hap_printf(config, "/etc/haproxy/errors/%s.http", word(line, 1)));
-            import_note(
-                config->import, is_stock ? IMPORT_NOTE : IMPORT_DIFFERENCE, PLACE(config, line),
-                "errorfile %s is left out: the file is not beside this file", word(line, 1));
+            REPORT(config, line, is_stock ? IMPORT_APPROXIMATION : IMPORT_ERROR_PAGE,
+                   "errorfile %s is left out: the file is not beside this file", word(line, 1));
         } else if (page == NULL) {
-            DIFFERS(config, line,
-                    "errorfile %s is left out: the file is not a response with that status and up "
-                    "to 32 KiB of text",
-                    word(line, 1));
+            REPORT(config, line, IMPORT_STATUS,
+                   "errorfile %s is left out: the file is not a response with that status and up "
+                   "to 32 KiB of text",
+                   word(line, 1));
         }
         put(all->error_files, key, page != NULL ? page : json_null());
     }
@@ -108,8 +108,8 @@ static json_t *read_http_error(struct config *config, const struct section *prox
     }
     json_t *page = cause == NULL && !line->variable ? hap_page_of(config, &rule) : NULL;
     if (page == NULL || integer_at(page, "status") != hap_number(hap_option(line, 1, "status"))) {
-        DIFFERS(config, line, "http-error is left out: %s",
-                cause != NULL ? cause : "an error page has a fixed text, and keeps its status");
+        REPORT(config, line, IMPORT_STATUS, "http-error is left out: %s",
+               cause != NULL ? cause : "an error page has a fixed text, and keeps its status");
         return NULL;
     }
     return page;
@@ -146,8 +146,8 @@ static void put_page(struct frontends *all, const struct section *frontend,
     }
     all->page_bytes += strlen(text_at(page, "body"));
     if (all->page_bytes > ALL_PAGES_BYTES_MAX) {
-        DIFFERS(
-            all->config, line,
+        REPORT(
+            all->config, line, IMPORT_STATUS,
             "the copies of error pages exceed %d MiB, so further routes have none; put them into "
             "errorPages of Settings",
             ALL_PAGES_BYTES_MAX >> 20);
@@ -213,7 +213,8 @@ static void put_unique_id(struct config *config, const struct section *frontend,
              word(header, 1));
         return;
     }
-    NOTE(config, header, "%s gets Skein's request ID, which has another format", word(header, 1));
+    REPORT(config, header, IMPORT_APPROXIMATION,
+           "%s gets Skein's request ID, which has another format", word(header, 1));
     (void)json_array_append_new(hap_array(hap_object(spec, "headers"), "request"),
                                 json_pack("{ss ss ss}", "action", "Add", "name", word(header, 1),
                                           "value", "%{request.id}"));

@@ -232,11 +232,10 @@ static void apply_edit(struct walk *walk, struct state *state, const struct rule
     bool names_cache = effect->text == NULL && rule->action == EDIT_RESPONSE &&
                        rule->pattern == NULL && after(cause, "res.cache_") != NULL;
     if (names_cache || (effect->text == NULL && names_server(walk->config, rule, cause))) {
-        VISIBLE(walk->config, rule->line, "%s is left out: %s", rule->name,
-                names_cache
-                    ? "Skein reports hits in Cache-Status"
-                    : "endpoints have no names; a response edit with %{endpoint} would show "
-                      "clients the address");
+        REPORT(walk->config, rule->line, IMPORT_HEADERS, "%s is left out: %s", rule->name,
+               names_cache ? "Skein reports hits in Cache-Status"
+                           : "endpoints have no names; a response edit with %{endpoint} would show "
+                             "clients the address");
         if (same(text_at(rule->value, "action"), "Set")) { /* it still hides the server's value */
             effect->value = hap_keep(walk->config, json_copy(rule->value));
             put(effect->value, "action", json_string("Delete"));
@@ -536,9 +535,9 @@ static void apply_cache(struct walk *walk, struct state *state, const struct rul
         }
     }
     if (unknown != NULL) {
-        VISIBLE(walk->config, rule->line,
-                "%s is left out, so it caches nothing: it cannot depend on %s", word(rule->line, 1),
-                unknown);
+        REPORT(walk->config, rule->line, IMPORT_CACHE,
+               "%s is left out, so it caches nothing: it cannot depend on %s", word(rule->line, 1),
+               unknown);
     } else {
         add_effect(walk, state, rule);
     }

@@ -60,7 +60,7 @@ static const char *read_refusal(struct config *config, const struct section *sec
     const char *verb = word(line, at);
     rule->action = DENY;
     if (same(verb, "tarpit")) {
-        VISIBLE(config, line, "tarpit: the response is not delayed");
+        REPORT(config, line, IMPORT_ACCESS, "tarpit: the response is not delayed");
     }
     if (among(verb, "deny tarpit return") && same(word(line, 0), "http-request")) {
         return hap_read_return(config, section, rule, line, end);
@@ -70,7 +70,8 @@ static const char *read_refusal(struct config *config, const struct section *sec
         return end == (same(word(line, 2), "realm") ? 4U : 2U) ? NULL : "its only option is realm";
     }
     if (same(verb, "silent-drop") && hap_is_http(section)) {
-        VISIBLE(config, line, "silent-drop: the client sees that the connection is closed");
+        REPORT(config, line, IMPORT_ACCESS,
+               "silent-drop: the client sees that the connection is closed");
     }
     bool closes = hap_is_http(section) && !same(verb, "block");
     rule->value = hap_keep(config, closes ? json_pack("{s{sb}}", "respond", "close", true)
@@ -115,7 +116,7 @@ static const char *read_action(struct config *config, const struct section *sect
         return read_refusal(config, section, rule, line, end);
     }
     if (same(verb, "use-service") && same(word(line, 2), "prometheus-exporter") && end == 3) {
-        NOTE(config, line, "these requests get 403: the admin API serves metrics");
+        REPORT(config, line, IMPORT_TUNING, "these requests get 403: the admin API serves metrics");
         rule->action = ANSWER;
         rule->value = hap_keep(config, hap_respond(403));
         return NULL;
@@ -242,8 +243,8 @@ static void compile_line(struct config *config, struct section *section, struct 
             hap_rule_condition(config, section, &rule, line, MIN(line->words.count, (size_t)3));
         bool is_clear = !line->variable && among(word(line, 3), " if unless");
         if (!is_clear) {
-            VISIBLE(config, line, "%s is left out: it has an unset variable or an unknown argument",
-                    verb);
+            REPORT(config, line, IMPORT_CACHE,
+                   "%s is left out: it has an unset variable or an unknown argument", verb);
         }
         add_rules(config, section, rule, is_clear ? &any : &(struct list){0});
         return;
@@ -252,7 +253,7 @@ static void compile_line(struct config *config, struct section *section, struct 
     if (!assigns && is_bookkeeping(line, verb)) {
         /* limits.c and retries.c read these where they matter. */
         if (after(verb, "track-sc") == NULL && !same(verb, "disable-l7-retry")) {
-            NOTE(config, line, "%s is left out", verb);
+            REPORT(config, line, IMPORT_TUNING, "%s is left out", verb);
         }
         return;
     }
@@ -264,7 +265,8 @@ static void compile_line(struct config *config, struct section *section, struct 
     struct list any = hap_rule_condition(config, section, &rule, line, end);
     if (assigns) {
         if (same(verb, "capture")) {
-            VISIBLE(config, line, "rules read the whole captured value, whatever its length");
+            REPORT(config, line, IMPORT_ROUTING,
+                   "rules read the whole captured value, whatever its length");
         }
         add_rules(config, section, rule, &any);
         return;
@@ -325,7 +327,7 @@ static void compile_statistics(struct config *config, struct section *section)
     if (uri != NULL && uri->variable) {
         test = (struct test){.name = "an environment variable"};
     } else {
-        NOTE(config, line, "%s gets 403: the admin API serves statistics", target);
+        REPORT(config, line, IMPORT_TUNING, "%s gets 403: the admin API serves statistics", target);
     }
     *rule = (struct rule){.line = line,
                           .origin = section,

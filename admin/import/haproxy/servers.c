@@ -64,13 +64,13 @@ static void read_options(struct config *config, struct line *line, size_t at, js
         if (has_value && *word(line, at) == '\0') {
             put(options, "error", json_sprintf("the option %s has no value", name));
         } else if (same(name, "init-addr") && strpbrk(word(line, at), ".:") != NULL) {
-            VISIBLE(config, line,
-                    "init-addr is left out: a name that does not resolve gets no traffic");
+            REPORT(config, line, IMPORT_DNS,
+                   "init-addr is left out: a name that does not resolve gets no traffic");
         } else if (among(name, HARMLESS_FLAGS " " HARMLESS_VALUES)) {
-            NOTE(config, line, "server option %s is left out", name);
+            REPORT(config, line, IMPORT_TUNING, "server option %s is left out", name);
         } else if (among(name, DNS_VALUES)) {
-            NOTE(config, line,
-                 "server option %s is left out: the nodes use all addresses of a name", name);
+            REPORT(config, line, IMPORT_APPROXIMATION,
+                   "server option %s is left out: the nodes use all addresses of a name", name);
         } else if (has_value || among(name, FLAGS " " REFUSED_FLAGS)) {
             put(options, name, json_string(has_value ? word(line, at) : "on"));
             if (line->variable && strchr(word(line, at), '$') != NULL) {
@@ -206,8 +206,8 @@ static struct server *read_server(struct config *config, struct line *line, json
         LOST(config, line, "server %s is left out: its address %s %s", word(line, 1), address,
              cause);
     } else if (is_template) {
-        VISIBLE(config, line, "all addresses of %s are used, whatever the number of slots",
-                address);
+        REPORT(config, line, IMPORT_DNS,
+               "all addresses of %s are used, whatever the number of slots", address);
     }
     return server;
 }
@@ -324,7 +324,8 @@ static void put_proxy_protocol(struct config *config, json_t *spec, struct serve
         }
     }
     if (tls) {
-        NOTE(config, server->line, "the PROXY header has the TLS version, cipher and common name");
+        REPORT(config, server->line, IMPORT_APPROXIMATION,
+               "the PROXY header has the TLS version, cipher and common name");
         (void)json_array_append_new(hap_array(spec, "proxyTlvs"), json_string("Tls"));
     }
     if (authority) {
@@ -344,9 +345,9 @@ static void put_protocol(struct config *config, json_t *spec, const struct secti
     } else if (*alpn != '\0' && strstr(alpn, "http/1.") == NULL) {
         hap_refuse_server(config, server, hap_printf(config, "alpn %s is not supported", alpn));
     } else if (strstr(alpn, "h2") != NULL) {
-        VISIBLE(config, server->line, "Skein chooses HTTP/1.1; %s for gRPC",
-                config->import->is_strict ? "write alpn http/1.1, or alpn h2"
-                                          : "set protocol: Http2");
+        REPORT(config, server->line, IMPORT_PROTOCOL, "Skein chooses HTTP/1.1; %s for gRPC",
+               config->import->is_strict ? "write alpn http/1.1, or alpn h2"
+                                         : "set protocol: Http2");
     }
 }
 

@@ -136,8 +136,8 @@ void hap_choose_modes(struct config *config, const struct list *frontends)
     for (size_t i = 0; i < changed.count; i++) {
         struct section *section = changed.items[i];
         if (!section->was_tcp && !same(word(section->head, 0), "backend")) {
-            NOTE(config, section->head,
-                 "its conditions read HTTP, so it gets HTTP routes, which apply to each request");
+            REPORT(config, section->head, IMPORT_APPROXIMATION,
+                   "its conditions read HTTP, so it gets HTTP routes, which apply to each request");
         }
         section->was_tcp = true;
     }
