@@ -44,7 +44,6 @@ enum import_kind {
     IMPORT_ROUTING, /* a condition or a rewrite gives another result for unusual requests */
     IMPORT_TIMEOUTS,
     IMPORT_TLS,
-    IMPORT_DIFFERENCE,        /* being replaced by the other kinds */
     IMPORT_STATUS,            /* another status or body; also an error with --name */
     IMPORT_KUBERNETES_OPTION, /* a field or annotation is changed or ignored; an error by default */
     IMPORT_KINDS,

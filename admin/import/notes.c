@@ -43,7 +43,6 @@ static const struct {
     [IMPORT_ROUTING] = {"routing", IF_STRICT},
     [IMPORT_TIMEOUTS] = {"timeouts", IF_STRICT},
     [IMPORT_TLS] = {"tls", IF_STRICT},
-    [IMPORT_DIFFERENCE] = {"difference", IF_STRICT},
     [IMPORT_STATUS] = {"status", IF_STRICT_OR_NAMED},
     [IMPORT_KUBERNETES_OPTION] = {"kubernetes-option", ALWAYS},
 };
