@@ -6,6 +6,7 @@
 #include "admin/server/endpoint_order.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "node/base/timesrc.h"
 #include "proto/address_list.h"
 #include "proto/codec/diff.h"
@@ -34,7 +35,7 @@ bool kind_is_token(const struct kind *kind)
 
 const char *endpoint_backend_id(const char *id, char out[OBJECT_ID_MAX + 1])
 {
-    const char *slash = strrchr(id, '/');
+    const char *slash = endpoint_address_slash(id);
     (void)snprintf(out, OBJECT_ID_MAX + 1, "%.*s", slash != NULL ? (int)(slash - id) : 0, id);
     return out;
 }

@@ -165,6 +165,8 @@ static const struct feature {
     {"0.5.0", "Route", "cors.allowOrigins", "null"},
     {"0.5.0", "Route", "cors.allowOrigins", "[!h]*:*"}, /* these two: schemes other than HTTP */
     {"0.5.0", "Route", "cors.allowOrigins", "h[!t]*"},
+    {"0.6.0", "Backend", "endpointOrder", "unix:/*"},
+    {"0.6.0", "Endpoint", "address", "unix:/*"},
     {"0.6.0", "Route", "tls.clientAuth.crl", NULL, .bytes = PEM_MAX_BYTES},
     {"0.6.0", "Settings", "tls.clientAuth.crl", NULL, .bytes = PEM_MAX_BYTES},
     {"0.6.0", "TcpRoute", "tls.clientAuth.crl", NULL, .bytes = PEM_MAX_BYTES},

@@ -8,6 +8,7 @@
 
 #include "node/base/host_address.h"
 #include "node/base/port_span.h"
+#include "node/base/socket_path.h"
 #include "node/base/url.h"
 #include "proto/codec/scalar.h"
 
@@ -357,10 +358,7 @@ int endpoint_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
     size_t host_len = colon != NULL ? (size_t)(colon - text) : 0;
     uint64_t port = 0;
     if (address_is_unix_socket(text)) {
-        return err_set(err, RC_INVALID,
-                       "\"%.80s\" is a Unix socket. Skein does not connect to Unix sockets; "
-                       "let the application listen on a TCP port, and give its HOST:PORT",
-                       text);
+        return err_set(err, RC_INVALID, "\"%.80s\" is a Unix socket; expected HOST:PORT", text);
     }
     if (check_host_spelling(text, err) != RC_OK) {
         return RC_INVALID;
@@ -406,9 +404,38 @@ int endpoint_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
     return rc;
 }
 
+static int socket_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
+                                    struct err_info *err)
+{
+    if (strncasecmp(text, SOCKET_SCHEME, strlen(SOCKET_SCHEME)) != 0) {
+        return err_set(err, RC_INVALID, "\"%.80s\": write a Unix socket as unix:/run/app/web.sock",
+                       text);
+    }
+    const char *path = text + strlen(SOCKET_SCHEME);
+    if (strncmp(path, "///", 3) == 0) {
+        path += 2;
+    } else if (strncmp(path, "//", 2) == 0) {
+        return err_set(err, RC_INVALID,
+                       "\"%.80s\" has two slashes; write a Unix socket as unix:/run/app/web.sock",
+                       text);
+    } else if (path[0] == '@') {
+        return err_set(err, RC_INVALID,
+                       "\"%.80s\" is an abstract socket; only sockets in a folder are supported",
+                       text);
+    }
+    if (socket_path_check(path, err) != RC_OK) {
+        return RC_INVALID;
+    }
+    (void)snprintf(out, ENDPOINT_ADDRESS_MAX, SOCKET_SCHEME "%s", path);
+    return RC_OK;
+}
+
 int backend_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
                               struct err_info *err)
 {
+    if (text[0] == '/' || address_is_unix_socket(text)) {
+        return socket_address_canonical(text, out, err);
+    }
     return strstr(text, "://") == NULL
                ? endpoint_address_canonical(text, out, err)
                : err_set(err, RC_INVALID,
@@ -422,5 +449,11 @@ bool endpoint_address_is_ip(const char *address)
     char host[NAME_LONG_MAX_BYTES + 1];
     const char *colon = strrchr(address, ':');
     size_t len = colon != NULL ? (size_t)(colon - address) : strlen(address);
-    return address[0] == '[' || (copy_lower(address, len, host) && looks_like_v4(host));
+    return socket_path_of(address) == NULL &&
+           (address[0] == '[' || (copy_lower(address, len, host) && looks_like_v4(host)));
+}
+
+bool endpoint_address_is_name(const char *address)
+{
+    return socket_path_of(address) == NULL && !endpoint_address_is_ip(address);
 }

@@ -207,15 +207,7 @@ void check_non_tls(struct faults *faults, const Skein__BackendReference *to);
 
 /* ---- endpointPolicy of Settings and of a Namespace ---- */
 
-static inline void check_endpoint_policy(struct faults *faults, const Skein__EndpointPolicy *policy)
-{
-    if (policy != NULL) {
-        size_t mark = faults_enter(faults, "endpointPolicy");
-        check_cidrs(faults, "allow", policy->allow, policy->n_allow);
-        check_cidrs(faults, "deny", policy->deny, policy->n_deny);
-        faults_leave(faults, mark);
-    }
-}
+void check_endpoint_policy(struct faults *faults, const Skein__EndpointPolicy *policy);
 
 /* ---- each %{match.I.N} must name a group in match.values ---- */
 

@@ -32,7 +32,7 @@ static void set_text(char **text, const char *value)
 static void normalise_address(char **address)
 {
     char canonical[ENDPOINT_ADDRESS_MAX];
-    if (*address != NULL && endpoint_address_canonical(*address, canonical, NULL) == RC_OK) {
+    if (*address != NULL && backend_address_canonical(*address, canonical, NULL) == RC_OK) {
         set_text(address, canonical);
     }
 }
@@ -134,7 +134,7 @@ static void normalise_endpoint_name(char **name)
 {
     const char *slash = *name != NULL ? strchr(*name, '/') : NULL;
     char address[ENDPOINT_ADDRESS_MAX];
-    if (slash != NULL && endpoint_address_canonical(slash + 1, address, NULL) == RC_OK) {
+    if (slash != NULL && backend_address_canonical(slash + 1, address, NULL) == RC_OK) {
         char *canonical = mem_printf("%.*s/%s", (int)(slash - *name), *name, address);
         mem_free(*name);
         *name = canonical;

@@ -78,12 +78,15 @@ enum { ENDPOINT_ADDRESS_MAX = 262 }; /* name:port, NUL included */
 MUST_CHECK int endpoint_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
                                           struct err_info *err);
 
-/* The same for an endpoint of a Backend. The error for a URL says how to get TLS. */
+/* The same for an endpoint of a Backend, which may also be "unix:/run/app.sock" (socket_path.h).
+ * The error for a URL says how to get TLS. */
 MUST_CHECK int backend_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
                                          struct err_info *err);
 
-/* Is a canonical address an IP address, as opposed to a DNS name? */
+/* Is a canonical address an IP address, as opposed to a DNS name or a Unix socket? */
 bool endpoint_address_is_ip(const char *address);
+/* Whether a canonical address has to be resolved. */
+bool endpoint_address_is_name(const char *address);
 
 /*
  * An address that can move between nodes, with or without the prefix length of its subnet:
@@ -108,6 +111,11 @@ const char *endpoint_name(const char *backend, const char *address, char out[END
 
 /* The Endpoint object that spec.endpoints[idx] stands for; message_free. */
 Skein__Endpoint *endpoint_from_backend(const Skein__Backend *backend, size_t idx);
+
+/* Why the Backend cannot have a Unix socket whose own health check is `own` (may be NULL) as an
+ * endpoint. The text is static; NULL: it can. */
+const char *backend_socket_conflict(const Skein__BackendSpec *spec,
+                                    const Skein__EndpointCheck *own);
 
 /* Drop spec.endpoints: what is left is what is stored. */
 void backend_clear_endpoints(Skein__Backend *backend);

@@ -6,6 +6,7 @@
 #include "proto/validate/checks.h"
 
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "proto/validate/acme_dns.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/validate.h"
@@ -26,6 +27,38 @@ static void check_address(struct faults *faults, const char *address)
     } else if (backend_address_canonical(address, canonical, &err) != RC_OK) {
         fault_field(faults, "address", "%s", err.text);
     }
+}
+
+/* `backend` is NULL for an Endpoint object, whose status then reports a conflict. */
+static void check_socket_use(struct faults *faults, const char *address,
+                             const Skein__EndpointCheck *own, const Skein__BackendSpec *backend)
+{
+    if (socket_path_of(address) == NULL) {
+        return;
+    }
+    check_absent(faults, "healthCheck.port", own != NULL && own->has_port, "with a Unix socket");
+    const char *conflict = backend != NULL ? backend_socket_conflict(backend, own) : NULL;
+    if (conflict != NULL) {
+        fault_field(faults, "address", "cannot be a Unix socket: %s", conflict);
+    }
+}
+
+const char *backend_socket_conflict(const Skein__BackendSpec *spec, const Skein__EndpointCheck *own)
+{
+    if (spec->protocol == SKEIN__BACKEND_SPEC__PROTOCOL__Udp) {
+        return "the Backend has protocol Udp";
+    }
+    if (spec->client_ports != NULL) {
+        return "the Backend has clientPorts";
+    }
+    if (spec->deny_local_addresses) {
+        return "the Backend has denyLocalAddresses";
+    }
+    bool is_exempt = own != NULL && own->has_enabled && !own->enabled;
+    if (spec->health_check != NULL && spec->health_check->has_port && !is_exempt) {
+        return "the Backend has healthCheck.port";
+    }
+    return NULL;
 }
 
 static void check_zone(struct faults *faults, const char *zone)
@@ -111,6 +144,7 @@ static void check_endpoints(struct faults *faults, const Skein__Metadata *metada
         const Skein__BackendEndpoint *endpoint = spec->endpoints[i];
         size_t mark = faults_enter_item(faults, "endpoints", i);
         check_address(faults, endpoint->address);
+        check_socket_use(faults, endpoint->address, endpoint->health_check, spec);
         if (metadata != NULL) {
             check_id_length(faults, metadata->namespace_, metadata->name, endpoint->address);
         }
@@ -141,7 +175,7 @@ static void check_order(struct faults *faults, const Skein__BackendSpec *spec)
         char canonical[ENDPOINT_ADDRESS_MAX];
         struct err_info err;
         size_t mark = faults_enter_item(faults, "endpointOrder", i);
-        if (endpoint_address_canonical(spec->endpoint_order[i], canonical, &err) != RC_OK) {
+        if (backend_address_canonical(spec->endpoint_order[i], canonical, &err) != RC_OK) {
             fault_add(faults, "%s", err.text);
         }
         faults_leave(faults, mark);
@@ -374,6 +408,7 @@ void validate_endpoint(const ProtobufCMessage *message, struct faults *faults)
     }
     check_name(faults, "backend", spec->backend, NAME_LONG_MAX_BYTES);
     check_address(faults, spec->address);
+    check_socket_use(faults, spec->address, spec->health_check, NULL);
     if (endpoint->metadata != NULL) {
         check_id_length(faults, endpoint->metadata->namespace_, spec->backend, spec->address);
     }
@@ -392,6 +427,25 @@ void validate_endpoint(const ProtobufCMessage *message, struct faults *faults)
                         name, expected);
         }
     }
+}
+
+void check_endpoint_policy(struct faults *faults, const Skein__EndpointPolicy *policy)
+{
+    if (policy == NULL) {
+        return;
+    }
+    size_t mark = faults_enter(faults, "endpointPolicy");
+    check_cidrs(faults, "allow", policy->allow, policy->n_allow);
+    check_cidrs(faults, "deny", policy->deny, policy->n_deny);
+    for (size_t i = 0; i < policy->n_sockets; i++) {
+        struct err_info err;
+        if (socket_path_check(policy->sockets[i], &err) != RC_OK) {
+            size_t item = faults_enter_item(faults, "sockets", i);
+            fault_add(faults, "%s", err.text);
+            faults_leave(faults, item);
+        }
+    }
+    faults_leave(faults, mark);
 }
 
 /* The node removes this header from both messages, so it must not have another meaning. */
@@ -453,7 +507,7 @@ void validate_endpoint_drain(const ProtobufCMessage *message, struct faults *fau
     size_t mark = faults_enter(faults, "metadata.name");
     const char *slash = strchr(name, '/');
     char canonical[ENDPOINT_ADDRESS_MAX];
-    if (slash == NULL || endpoint_address_canonical(slash + 1, canonical, NULL) != RC_OK) {
+    if (slash == NULL || backend_address_canonical(slash + 1, canonical, NULL) != RC_OK) {
         fault_add(faults, "\"%.80s\" is not the name of an Endpoint, such as web/10.1.0.4:8080",
                   name);
     } else {

@@ -274,7 +274,7 @@ static int check_in_force(struct deployment *deployment)
     for (size_t i = 0; i < json_array_size(endpoints) && code == CLI_OK; i++) {
         const char *address = text_at(json_array_get(endpoints, i), "address");
         (void)json_object_set_new(deployment->staying, address, json_true());
-        if (!endpoint_address_is_ip(address)) {
+        if (endpoint_address_is_name(address)) {
             char *name = mem_printf("%s/%s", deployment->plan.backend, address);
             json_t *endpoint = NULL;
             code = change_fetch(cli, kind_by_name("Endpoint"), name, &endpoint);

@@ -7,6 +7,7 @@
 #include "admin/cli/commands/endpoint_wait.h"
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "proto/codec/json_path.h"
 #include "proto/validate/validate.h"
 
@@ -58,7 +59,7 @@ static int read_selection(struct selection *selection)
 {
     struct cli *cli = selection->cli;
     struct args *args = &cli->args;
-    const char *slash = strrchr(args->words[2], '/');
+    const char *slash = endpoint_address_slash(args->words[2]);
     bool is_joined = slash != NULL && strpbrk(slash, ":_") != NULL;
     if (!is_joined && args->word_count == 3) {
         return cli_fail_usage(cli);
@@ -159,7 +160,7 @@ static int add_resolved(struct selection *selection, const char *name)
     json_t *endpoint = NULL;
     int code = change_fetch(selection->cli, kind_by_name("Endpoint"), name, &endpoint);
     selection->has_unresolved |= !endpoint_add_resolved(endpoint, selection->addresses) &&
-                                 !endpoint_address_is_ip(strchr(name, '/') + 1);
+                                 endpoint_address_is_name(strchr(name, '/') + 1);
     json_decref(endpoint);
     return code;
 }

@@ -323,7 +323,7 @@ static json_t *find_addresses(struct registrar *registrar)
 {
     json_t *addresses = json_pack("{s:b}", registrar->address, true);
     json_t *response = NULL;
-    if (!endpoint_address_is_ip(registrar->address) &&
+    if (endpoint_address_is_name(registrar->address) &&
         !endpoint_add_resolved(registrar->endpoint, addresses)) {
         (void)call(registrar,
                    mem_printf("/v1/namespaces/%s/backends/%s/probe", registrar->namespace_,

@@ -6,6 +6,7 @@
 #include "admin/server/write.h"
 
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "proto/codec/manifest.h"
 #include "proto/validate/validate.h"
 
@@ -20,9 +21,9 @@ static const struct kind *drains(void)
 static char *canonical_id(const struct call *call)
 {
     const char *id = call->match.id;
-    const char *address = strrchr(id, '/') + 1; /* the id has a namespace */
+    const char *address = endpoint_address_slash(id) + 1; /* the id has a namespace */
     char canonical[ENDPOINT_ADDRESS_MAX];
-    return endpoint_address_canonical(address, canonical, NULL) == RC_OK
+    return backend_address_canonical(address, canonical, NULL) == RC_OK
                ? mem_printf("%.*s%s", (int)(address - id), id, canonical)
                : mem_strdup(id);
 }

@@ -6,6 +6,7 @@
 #include "admin/server/handlers/handlers.h"
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
 
@@ -38,7 +39,7 @@ static json_t *subject_of(const struct kind *kind, const char *id)
         name = strchr(id, '/') + 1;
         (void)json_object_set_new(subject, "namespace", json_stringn(id, (size_t)(name - id - 1)));
     }
-    const char *slash = kind_is_endpoint(kind) ? strrchr(name, '/') : NULL;
+    const char *slash = kind_is_endpoint(kind) ? endpoint_address_slash(name) : NULL;
     (void)json_object_set_new(subject, "name", problem_string(slash != NULL ? slash + 1 : name));
     if (slash != NULL) {
         (void)json_object_set_new(subject, "backend", json_stringn(name, (size_t)(slash - name)));

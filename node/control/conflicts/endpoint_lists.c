@@ -6,6 +6,7 @@
 #include "node/base/check.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -138,9 +139,9 @@ static bool list_id_of(const struct endpoint_lists *lists, uint16_t kind, const 
         return false;
     }
     (void)snprintf(out, ROW_ID_MAX + 1, "%.*s", (int)len, id);
-    char *slash = kind == lists->endpoint->number ? strrchr(out, '/') : NULL;
+    const char *slash = kind == lists->endpoint->number ? endpoint_address_slash(out) : NULL;
     if (slash != NULL) {
-        *slash = '\0';
+        out[slash - out] = '\0';
     }
     return true;
 }

@@ -6,6 +6,7 @@
  */
 #include "admin/server/show.h"
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "node/base/timesrc.h"
 #include "node/control/deploy/agents_int.h"
 #include "node/control/module/findings.h"
@@ -99,8 +100,9 @@ static size_t review_backend(struct agents *agents, const char *name)
             agents->problems, name,
             json_sprintf("%zu of its %u endpoints %s no renewals, such as %s of agent %s, which %s",
                          share.lost_count, pool->endpoint_count,
-                         share.lost_count == 1 ? "gets" : "get", strrchr(example->id, '/') + 1,
-                         agent_name(example), consequence(example->is_demoted)));
+                         share.lost_count == 1 ? "gets" : "get",
+                         endpoint_address_slash(example->id) + 1, agent_name(example),
+                         consequence(example->is_demoted)));
         removal_consider(agents, pool);
     }
     size_t count = pool->endpoint_count;

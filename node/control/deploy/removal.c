@@ -6,6 +6,7 @@
 #include "node/base/hash.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/membership.h"
 #include "node/control/cluster/objects.h"
@@ -111,7 +112,7 @@ static void remove_endpoints(const struct removal_round *round, const char *cons
     struct err_info err = {0};
     if (write_changes(control, changes, change_count, NULL, &(uint64_t){0}, &err) == RC_OK) {
         log_warn("removes unreachable endpoints of lost agents", "backend=%s count=%zu example=%s",
-                 round->backend, count, strrchr(ids[0], '/') + 1);
+                 round->backend, count, endpoint_address_slash(ids[0]) + 1);
     }
 }
 
@@ -174,7 +175,7 @@ void removal_consider(struct agents *agents, const struct pool *pool)
                    round->began_ms >= lost->probed_ms + interval_ms) {
             lost->probed_ms = round->began_ms;
             round->ids[round->count] = mem_strdup(node->id);
-            addresses[round->count] = strrchr(round->ids[round->count], '/') + 1;
+            addresses[round->count] = unconst(endpoint_address_slash(round->ids[round->count]) + 1);
             round->count++;
             request.writer = MAX(request.writer, (uint32_t)node->written_by);
         }

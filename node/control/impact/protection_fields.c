@@ -3,6 +3,7 @@
  */
 #include "node/control/impact/protection_rules.h"
 
+#include "node/base/socket_path.h"
 #include "node/base/work_count.h"
 #include "node/control/compile/compile_tls.h"
 #include "proto/header_names.h"
@@ -862,6 +863,23 @@ const char *rule_grants(const struct field_change *change)
     return text_list_has(list_after(change), "*") && !text_list_has(list_before(change), "*")
                ? "would allow every namespace"
                : NULL;
+}
+
+const char *rule_socket_grants(const struct field_change *change)
+{
+    struct text_list before = list_before(change);
+    struct text_list after = list_after(change);
+    for (size_t i = 0; i < after.count; i++) {
+        bool was_granted = false;
+        for (size_t j = 0; j < before.count; j++) {
+            was_granted |=
+                socket_path_is_within(after.items[i], before.items[j], strlen(before.items[j]));
+        }
+        if (!was_granted) {
+            return "would allow more sockets";
+        }
+    }
+    return NULL;
 }
 
 const char *rule_token_namespace(const struct field_change *change)

@@ -134,6 +134,7 @@ protection_rule rule_required_claims;
 protection_rule rule_required_hsts;
 protection_rule rule_response_edits;
 protection_rule rule_route_tls;
+protection_rule rule_socket_grants;
 protection_rule rule_strict_sni;
 protection_rule rule_termination;
 protection_rule rule_tls_profile;

@@ -4,6 +4,7 @@
 #include "node/control/problems/problems_int.h"
 
 #include "admin/server/show.h"
+#include "node/base/socket_path.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/objects.h"
@@ -187,7 +188,7 @@ static void add_to_backend(const struct problems *problems, const struct object 
             status->ready--;
         }
         if (!may_be_repaired(backend, record) && count++ < ENDPOINTS_NAMED_MAX) {
-            status_warn(backend, mem_printf("endpoint %s: %s", strrchr(id, '/') + 1,
+            status_warn(backend, mem_printf("endpoint %s: %s", endpoint_address_slash(id) + 1,
                                             verdict_cause(verdict)));
         }
     }

@@ -6,6 +6,7 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_int.h"
@@ -237,7 +238,7 @@ static bool pool_name_of(const struct routing *routing, const struct object *end
     /* A pool finds its endpoints by their ids. Validation refuses an id that does not match. */
     size_t len = strlen(name);
     return routing->objects == NULL || (strncmp(endpoint->id, name, len) == 0 &&
-                                        strrchr(endpoint->id, '/') == endpoint->id + len);
+                                        endpoint_address_slash(endpoint->id) == endpoint->id + len);
 }
 
 /* The same place with another weight or state: what a name has resolved to stays. */
@@ -289,7 +290,7 @@ void pools_endpoint_change(struct routing *routing, const struct object *now,
     if (pool_name_of(routing, now, name)) {
         struct pool *pool = pool_use(routing, name);
         const char *address = endpoint_spec(now)->address;
-        pool->had_names |= address != NULL && !endpoint_address_is_ip(address);
+        pool->had_names |= address != NULL && endpoint_address_is_name(address);
         pool->endpoint_count++;
         if (pool->is_loaded) {
             node_add(pool, now);
@@ -384,7 +385,7 @@ static struct endpoint_node *find_node(const struct routing *routing, const char
 {
     const struct node_extra *extra = NULL;
     struct pool *pool = NULL;
-    const char *slash = strrchr(id, '/');
+    const char *slash = endpoint_address_slash(id);
     if (slash != NULL) {
         HASH_FIND(hh, routing->pools, id, (size_t)(slash - id), pool);
     }

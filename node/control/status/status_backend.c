@@ -4,6 +4,7 @@
 #include "node/control/status/status_int.h"
 
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/routing/routing_check_specs.h"
 #include "node/control/routing/routing_grants.h"
@@ -232,7 +233,7 @@ bool status_any_backend(const struct routing *routing, const struct kind *kind, 
 
 const char *status_endpoint_subject(const char *id, char out[OBJECT_ID_MAX + 1])
 {
-    const char *address = strrchr(id, '/');
+    const char *address = endpoint_address_slash(id);
     (void)snprintf(out, OBJECT_ID_MAX + 1, "%.*s%s", (int)strcspn(id, "/"), id,
                    address != NULL ? address : "");
     return out;

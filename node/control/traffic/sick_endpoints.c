@@ -4,6 +4,7 @@
 #include "node/control/traffic/sick_endpoints.h"
 
 #include "gossip/core/row.h"
+#include "node/base/socket_path.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/condition.h"
 #include "node/control/module/control.h"
@@ -305,7 +306,8 @@ static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
         };
         findings_add(findings, &finding, "%zu of its %u endpoints have problems%s, such as %s: %s",
                      all->count, pool->endpoint_count, all->has_server ? "" : " and none works",
-                     strrchr(all->first[0].node->id, '/') + 1, describe(sick, all->first, text));
+                     endpoint_address_slash(all->first[0].node->id) + 1,
+                     describe(sick, all->first, text));
     }
 }
 

@@ -49,8 +49,8 @@ spec:
                 type: "object"
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - rule: "size(dyn(self)) <= (has(dyn(self).allow)?1:0)+(has(dyn(self).deny)?1:0)+(has(dyn(self).clusterListeners)?1:0)"
-                  message: "has an unknown field; expected only allow, clusterListeners, deny"
+                - rule: "size(dyn(self)) <= (has(dyn(self).allow)?1:0)+(has(dyn(self).deny)?1:0)+(has(dyn(self).clusterListeners)?1:0)+(has(dyn(self).sockets)?1:0)"
+                  message: "has an unknown field; expected only allow, clusterListeners, deny, sockets"
                 properties:
                   allow:
                     type: "array"
@@ -66,6 +66,11 @@ spec:
                     description: "Who may use the cluster's own ports as endpoints; see Security (docs/guides/security.md). Default: `ByWriter`."
                     type: "string"
                     enum: ["ByWriter", "Allow", "Deny"]
+                  sockets:
+                    type: "array"
+                    description: "The Unix sockets, or folders of them, that a tenant's endpoints may use. With `allow`, all endpoints are limited to them. Default: none. Up to 64 entries."
+                    items: {"type": "string"}
+                    maxItems: 64
               cacheBytes: {"description": "The quota in the response cache of each node, in bytes, up to 1 TiB. Default: `Settings.cache.namespaceBytes`.", "x-kubernetes-int-or-string": true, "pattern": "^\\s*\\+?[0-9]*\\.?[0-9]+\\s*(?i:b|bytes?|[kmgt](b|ib?))?\\s*$", "minimum": 0}
               quota:
                 description: "Limits on what the namespace stores; see Quotas (docs/guides/quotas.md). Default: `Settings.namespaceQuota`, field by field."

@@ -1934,7 +1934,7 @@ spec:
                         type: "string"
                         enum: ["None", "Tcp", "Http", "Grpc"]
                       path: {"description": "The request target. Default: `/`.", "type": "string"}
-                      host: {"description": "The Host header, with an optional port. Default: the endpoint's address.", "type": "string"}
+                      host: {"description": "The Host header, with an optional port. Default: the endpoint's address, or `localhost` for a Unix socket.", "type": "string"}
                       method: {"description": "The request method. Default: `GET`.", "type": "string"}
                       statuses:
                         type: "array"

@@ -776,7 +776,7 @@ spec:
                     type: "string"
                     enum: ["None", "Tcp", "Http", "Grpc"]
                   path: {"description": "The request target. Default: `/`.", "type": "string"}
-                  host: {"description": "The Host header, with an optional port. Default: the endpoint's address.", "type": "string"}
+                  host: {"description": "The Host header, with an optional port. Default: the endpoint's address, or `localhost` for a Unix socket.", "type": "string"}
                   method: {"description": "The request method. Default: `GET`.", "type": "string"}
                   statuses:
                     type: "array"
@@ -1295,8 +1295,8 @@ spec:
                 type: "object"
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - rule: "size(dyn(self)) <= (has(dyn(self).allow)?1:0)+(has(dyn(self).deny)?1:0)+(has(dyn(self).clusterListeners)?1:0)"
-                  message: "has an unknown field; expected only allow, clusterListeners, deny"
+                - rule: "size(dyn(self)) <= (has(dyn(self).allow)?1:0)+(has(dyn(self).deny)?1:0)+(has(dyn(self).clusterListeners)?1:0)+(has(dyn(self).sockets)?1:0)"
+                  message: "has an unknown field; expected only allow, clusterListeners, deny, sockets"
                 properties:
                   allow:
                     type: "array"
@@ -1312,6 +1312,11 @@ spec:
                     description: "Who may use the cluster's own ports as endpoints; see Security (docs/guides/security.md). Default: `ByWriter`."
                     type: "string"
                     enum: ["ByWriter", "Allow", "Deny"]
+                  sockets:
+                    type: "array"
+                    description: "The Unix sockets, or folders of them, that a tenant's endpoints may use. With `allow`, all endpoints are limited to them. Default: none. Up to 64 entries."
+                    items: {"type": "string"}
+                    maxItems: 64
               mergeSlashes: {"description": "Replaces each run of slashes in the path by one slash before matching. Default: false.", "type": "boolean"}
               tracing:
                 description: "Exports OpenTelemetry traces of HTTP requests. Default: none."

@@ -199,6 +199,54 @@ static void addresses(void **state)
     }
 }
 
+static void socket_addresses(void **state)
+{
+    (void)state;
+    static const char *const good[][2] = {
+        {"unix:/run/App/web.sock", "unix:/run/App/web.sock"},
+        {"UNIX:///run/a", "unix:/run/a"},
+        {"unix:/sql/a:b:1/.s.5432", "unix:/sql/a:b:1/.s.5432"},
+        {"unix:/a.1:80", "unix:/a.1:80"},
+    };
+    static const char *const bad[][2] = {
+        {"unix:web.sock", "not an absolute path"},
+        {"unix:", "not an absolute path"},
+        {"unix://run/a", "two slashes"},
+        {"unix:////a", "doubled"},
+        {"unix:@web", "abstract"},
+        {"/run/a.sock", "as unix:/run"},
+        {"unix@/run/a.sock", "as unix:/run"},
+        {"http://unix:/run/a.sock:/", "as unix:/run"},
+        {"unix:/run/a.sock:/uri", "only the socket"},
+        {"unix:/", "final /"},
+        {"unix:/run//a", "doubled"},
+        {"unix:/run/../a", ". or .."},
+        {"unix:/run/.", ". or .."},
+        {"unix:/run/a\nb", "0x0A"},
+        {"unix:/run/a b", "0x20"},
+    };
+    char out[ENDPOINT_ADDRESS_MAX];
+    for (size_t i = 0; i < ARRAY_LEN(good); i++) {
+        assert_int_equal(backend_address_canonical(good[i][0], out, NULL), RC_OK);
+        assert_string_equal(out, good[i][1]);
+        assert_false(endpoint_address_is_ip(out) || endpoint_address_is_name(out));
+        assert_int_equal(endpoint_address_canonical(good[i][0], out, NULL), RC_INVALID);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
+        struct err_info err = {""};
+        assert_int_equal(backend_address_canonical(bad[i][0], out, &err), RC_INVALID);
+        assert_non_null(strstr(err.text, bad[i][1]));
+    }
+    assert_int_equal(backend_address_canonical("unix:80", out, NULL), RC_OK);
+    assert_true(endpoint_address_is_name(out));
+    for (int len = 107; len <= 108; len++) {
+        char text[ENDPOINT_ADDRESS_MAX];
+        (void)snprintf(text, sizeof(text), "unix:/%0*d", len - 1, 0);
+        assert_int_equal(backend_address_canonical(text, out, NULL),
+                         len == 107 ? RC_OK : RC_INVALID);
+    }
+}
+
 static void names(void **state)
 {
     (void)state;
@@ -217,9 +265,8 @@ static void names(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(hosts), cmocka_unit_test(hosts_have_a_length),
-        cmocka_unit_test(paths), cmocka_unit_test(addresses),
-        cmocka_unit_test(names),
+        cmocka_unit_test(hosts),     cmocka_unit_test(hosts_have_a_length), cmocka_unit_test(paths),
+        cmocka_unit_test(addresses), cmocka_unit_test(socket_addresses),    cmocka_unit_test(names),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
