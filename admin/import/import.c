@@ -331,26 +331,47 @@ const char *import_add_once(struct import *import, const char *kind, const char 
     return name;
 }
 
-/* Each import has its own, so that pruning one takes no address from another. */
+/*
+ * Each import has its own, so that pruning one takes no address from another. Both forms have one
+ * name, so that a later import replaces the other form even without --prune.
+ */
+static const char *add_ipv6_listener(struct import *import, struct import_place place, bool tls,
+                                     json_t *spec)
+{
+    const char *text = draft_printf(import->draft, "ipv6-%s-%s", tls ? "https" : "http",
+                                    import->name != NULL ? import->name : import->namespace_);
+    json_t *whole =
+        draft_keep(import->draft, json_pack("{ss}", "protocol", tls ? "Https" : "Http"));
+    (void)json_object_update_new(whole, spec);
+    return import_add_once(import, "Listener", text, place, whole);
+}
+
 void import_add_ipv6(struct import *import, struct import_place place, bool tls)
 {
-    struct draft *draft = import->draft;
     const char *own = tls ? "https" : "http";
     if (!import->is_strict) {
         import_note(import, IMPORT_LISTENERS, place,
-                    "IPv6 is served only if listen.%s of each node has an IPv6 address; --strict "
-                    "adds a Listener for it",
+                    "IPv6 is served only if listen.%s of each node has an IPv6 address, and then "
+                    "with the same routes as IPv4; --strict adds a Listener for it",
                     own);
         return;
     }
-    const char *text = draft_printf(draft, "ipv6-%s-%s", own,
-                                    import->name != NULL ? import->name : import->namespace_);
-    json_t *spec =
-        draft_keep(draft, json_pack("{ss sb}", "protocol", tls ? "Https" : "Http", "ipv6", true));
-    (void)import_add_once(import, "Listener", text, place, spec);
-    import_note(import, IMPORT_NOTE, place,
-                "a Listener adds IPv6 to listen.%s for all its routes; only an admin can apply it",
+    (void)add_ipv6_listener(import, place, tls, json_pack("{sb}", "ipv6", true));
+    import_note(import, IMPORT_APPROXIMATION, place,
+                "a Listener adds IPv6 to listen.%s for all its routes, also those of other imports "
+                "that had only IPv4; only an admin can apply it",
                 own);
+}
+
+const char *import_add_separate_ipv6(struct import *import, struct import_place place, bool tls)
+{
+    import_note(import, IMPORT_SETTINGS, place,
+                "IPv6 has other routes than IPv4, so it gets its own Listener; listen.%s of the "
+                "nodes must have no IPv6 address, and no other Listener may add one",
+                tls ? "https" : "http");
+    return add_ipv6_listener(
+        import, place, tls,
+        json_pack("{s[s] s[s]}", "addresses", "::", "namespaces", import->namespace_));
 }
 
 void import_truncate(struct import *import, size_t count)

@@ -133,9 +133,12 @@ const char *import_add(struct import *import, const char *kind, const char *text
 /* The same, but a repeated call returns the first object. */
 const char *import_add_once(struct import *import, const char *kind, const char *text,
                             struct import_place place, json_t *spec);
-/* With --strict, emits the Listener that adds IPv6 to the nodes' listen.https, or to their
- * listen.http. */
+/* With --strict, emits the Listener that adds IPv6 to all routes of the nodes' listen.https, or of
+ * their listen.http. Use it only if both families have the same routes. */
 void import_add_ipv6(struct import *import, struct import_place place, bool tls);
+/* Emits a Listener for [::] on that port, which serves only the routes that name it. Returns its
+ * name, or NULL. */
+const char *import_add_separate_ipv6(struct import *import, struct import_place place, bool tls);
 /* Removes the objects that were emitted after the first `count`. */
 void import_truncate(struct import *import, size_t count);
 

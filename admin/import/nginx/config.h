@@ -53,17 +53,19 @@ struct statement {
     struct scope *block; /* of an if */
 };
 
-/* One address and port. The IPv4 and IPv6 wildcards count as one. */
+/* One address and port. The IPv4 and IPv6 wildcards count as one if they have the same servers. */
 struct socket {
     const struct nginx_directive *directive;
-    const char *address; /* "*" for all */
+    const char *address; /* "*" for all, or "::" for IPv6 alone */
     long port;
     long last_port; /* of a range in the stream block, or 0 */
     bool udp;
     bool tls;
     bool proxy_protocol;
     bool has_default;
-    const struct nginx_directive *ipv6; /* a listen on the IPv6 wildcard, or NULL */
+    bool is_dual_stack;                 /* ipv6only=off */
+    bool refuses_ipv6;                  /* another socket has the IPv6 wildcard of this port */
+    const struct nginx_directive *ipv6; /* the listen that adds IPv6 to "*", or NULL */
     struct scope *default_server;
     json_t *hosts; /* the hosts of Routes, to their servers */
     json_t *

@@ -102,16 +102,25 @@ static const char *read_listen(struct config *config, const struct nginx_directi
                    NULL) != RC_OK) {
         return "expected a port, with or without an IP address";
     }
-    if (addr_is_any(&addr) && addr.sa.sa_family == AF_INET6) {
-        socket->ipv6 = listen;
-    }
-    socket->address =
-        addr_is_any(&addr) ? "*" : addr_format_ip(&addr, draft_new(&config->draft, ADDR_TEXT_MAX));
+    socket->address = addr_is_any(&addr) && addr.sa.sa_family == AF_INET
+                          ? "*"
+                          : addr_format_ip(&addr, draft_new(&config->draft, ADDR_TEXT_MAX));
     return NULL;
 }
 
-static void add_server(struct config *config, json_t *index, struct list *sockets,
-                       struct scope *server, const struct nginx_directive *listen)
+struct socket_index {
+    struct list all;
+    json_t *by_key;
+    json_t *joined; /* its keys are those of the IPv6 wildcards that count as "*" */
+};
+
+static const char *key_of(struct config *config, const char *address, const struct socket *socket)
+{
+    return TEXT(config, "%s %ld %d", address, socket->port, socket->udp);
+}
+
+static void add_server(struct config *config, struct socket_index *index, struct scope *server,
+                       const struct nginx_directive *listen)
 {
     struct socket read = {.directive = listen, .address = "*", .port = 80};
     read.udp = server->context == IN_STREAM_SERVER && ngx_has_word(listen, 2, "udp");
@@ -131,15 +140,19 @@ static void add_server(struct config *config, json_t *index, struct list *socket
                 config->import->is_strict ? ", and remove this line" : "");
         return;
     }
-    const char *key = TEXT(config, "%s %ld %d", read.address, read.port, read.udp);
-    struct socket *socket = draft_find(index, key);
+    if (json_object_get(index->joined, key_of(config, read.address, &read)) != NULL) {
+        read.address = "*";
+        read.ipv6 = listen;
+    }
+    const char *key = key_of(config, read.address, &read);
+    struct socket *socket = draft_find(index->by_key, key);
     if (socket == NULL) {
         socket = memcpy(NEW(config, struct socket), &read, sizeof(read));
         socket->hosts = KEEP(config, json_object());
         socket->ignored = KEEP(config, json_object());
         socket->default_server = server;
-        draft_map_set(index, key, socket);
-        PUSH(config, sockets, socket);
+        draft_map_set(index->by_key, key, socket);
+        PUSH(config, &index->all, socket);
     } else if (server->context == IN_STREAM_SERVER && socket->default_server != server) {
         LOST(config, listen, "an earlier server has the same address and port, which stays closed");
         socket->default_server->closed = true;
@@ -157,6 +170,7 @@ static void add_server(struct config *config, json_t *index, struct list *socket
     socket->tls |= ngx_has_word(listen, 2, "ssl") ||
                    (socket->default_server == server && ngx_is_on(server, "ssl", false));
     socket->proxy_protocol |= ngx_has_word(listen, 2, "proxy_protocol");
+    socket->is_dual_stack |= ngx_has_word(listen, 2, "ipv6only=off");
     struct list names = ngx_own(server, "server_name");
     for (size_t i = 0; i < names.count; i++) {
         const struct nginx_directive *directive = names.items[i];
@@ -169,23 +183,75 @@ static void add_server(struct config *config, json_t *index, struct list *socket
     }
 }
 
-struct list ngx_read_sockets(struct config *config, const struct scope *top)
+static void add_servers(struct config *config, const struct scope *top, struct socket_index *index)
 {
-    json_t *index = KEEP(config, json_object());
-    struct list sockets = {0};
+    index->all = (struct list){0};
+    index->by_key = KEEP(config, json_object());
     for (size_t i = 0; i < top->servers.count && config->draft.budget > 0; i++) {
         struct scope *server = top->servers.items[i];
         struct list listens = ngx_own(server, "listen");
         for (size_t j = 0; j < listens.count; j++) {
-            add_server(config, index, &sockets, server, listens.items[j]);
+            add_server(config, index, server, listens.items[j]);
         }
         if (listens.count == 0 && top->context == IN_HTTP) {
-            add_server(config, index, &sockets, server, server->directive);
+            add_server(config, index, server, server->directive);
         } else if (listens.count == 0) {
             LOST(config, server->directive, "the server has no listen directive");
         }
     }
-    return sockets;
+}
+
+static bool have_same_servers(const struct socket *one, const struct socket *other)
+{
+    bool equal = one->default_server == other->default_server && one->tls == other->tls &&
+                 one->proxy_protocol == other->proxy_protocol &&
+                 one->last_port == other->last_port && json_equal(one->hosts, other->hosts) &&
+                 one->patterns.count == other->patterns.count;
+    for (size_t i = 0; equal && i < one->patterns.count; i++) {
+        const struct name_pattern *left = one->patterns.items[i];
+        const struct name_pattern *right = other->patterns.items[i];
+        equal = left->server == right->server && same(left->regex, right->regex);
+    }
+    return equal;
+}
+
+/* Whether the nodes' listen.http or listen.https has the port. */
+static bool is_main_port(const struct socket *socket)
+{
+    return socket->default_server->context == IN_SERVER && !socket->proxy_protocol &&
+           socket->port == (socket->tls ? 443 : 80);
+}
+
+/* Only --strict closes a port for IPv4, or opens IPv6 on a main port. `ipv4` may be NULL. */
+static bool can_join(const struct config *config, const struct socket *ipv4,
+                     const struct socket *ipv6)
+{
+    if (ipv4 == NULL) {
+        return ipv6->is_dual_stack || !config->import->is_strict;
+    }
+    return have_same_servers(ipv4, ipv6) || (is_main_port(ipv4) && !config->import->is_strict);
+}
+
+struct list ngx_read_sockets(struct config *config, const struct scope *top)
+{
+    struct socket_index index = {.joined = KEEP(config, json_object())};
+    add_servers(config, top, &index);
+    for (size_t i = 0; i < index.all.count; i++) {
+        const struct socket *socket = index.all.items[i];
+        if (same(socket->address, "::") &&
+            can_join(config, draft_find(index.by_key, key_of(config, "*", socket)), socket)) {
+            put(index.joined, key_of(config, "::", socket), json_true());
+        }
+    }
+    if (json_object_size(index.joined) > 0) {
+        add_servers(config, top, &index);
+    }
+    for (size_t i = 0; i < index.all.count; i++) {
+        struct socket *socket = index.all.items[i];
+        socket->refuses_ipv6 = same(socket->address, "*") &&
+                               draft_find(index.by_key, key_of(config, "::", socket)) != NULL;
+    }
+    return index.all;
 }
 
 bool ngx_put_peers(struct config *config, const struct socket *socket, const struct scope *server,
@@ -196,6 +262,7 @@ bool ngx_put_peers(struct config *config, const struct socket *socket, const str
                 (server->context == IN_STREAM_SERVER ||
                  same(ngx_value(server, "real_ip_header", ""), "proxy_protocol"));
     put(spec, "proxyProtocol", socket->proxy_protocol ? json_true() : NULL);
+
     for (size_t i = 0; used && i < trusted.count; i++) {
         const struct nginx_directive *directive = trusted.items[i];
         struct cidr network;
@@ -213,6 +280,7 @@ void ngx_open_socket(struct config *config, struct socket *socket, json_t *spec)
 {
     const char *own = socket->tls ? "https" : "http";
     bool is_wildcard = same(socket->address, "*");
+    bool is_main = socket->port == (socket->tls ? 443 : 80) && json_object_size(spec) == 0;
     const char *claim =
         TEXT(config, "bind %s %ld%s", socket->address, socket->port, socket->udp ? " udp" : "");
     if (json_object_get(config->import->ids, claim) != NULL) {
@@ -225,8 +293,10 @@ void ngx_open_socket(struct config *config, struct socket *socket, json_t *spec)
     }
     if (spec == NULL) {
         socket->listener = "";
-    } else if (is_wildcard && socket->port == (socket->tls ? 443 : 80) &&
-               json_object_size(spec) == 0) {
+    } else if (is_main && same(socket->address, "::")) {
+        socket->listener =
+            import_add_separate_ipv6(config->import, socket->directive->place, socket->tls);
+    } else if (is_main && is_wildcard) {
         NOTE(config, socket->directive, "listen.%s of each node serves this port", own);
         socket->listener = own;
         if (socket->ipv6 != NULL) {
@@ -240,6 +310,7 @@ void ngx_open_socket(struct config *config, struct socket *socket, json_t *spec)
         put(spec, "protocol", json_string(socket->tls ? "Https" : "Http"));
         put(spec, "addresses", is_wildcard ? NULL : json_pack("[s]", socket->address));
         put(spec, "ipv6", socket->ipv6 != NULL ? json_true() : NULL);
+        put(spec, "denyPeers", socket->refuses_ipv6 ? json_pack("[s]", "::/0") : NULL);
         put(spec, "namespaces", json_pack("[s]", config->import->namespace_));
         socket->listener = ngx_emit(config, "Listener", TEXT(config, "port-%ld", socket->port),
                                     socket->directive, spec);

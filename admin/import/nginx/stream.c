@@ -226,6 +226,9 @@ static void route_port(struct walk *walk, struct socket *socket, const struct ng
     put(spec, "port", json_integer(socket->port));
     put(spec, "addresses", same(socket->address, "*") ? NULL : json_pack("[s]", socket->address));
     put(spec, "tls", json_incref(tls));
+    if (socket->refuses_ipv6) { /* a route without addresses claims the whole port */
+        put(spec, "addresses", json_pack("[s]", "0.0.0.0"));
+    }
     (void)ngx_put_peers(config, socket, walk->server, spec);
     ngx_open_socket(config, socket, NULL);
     if (socket->listener != NULL) {

@@ -59,7 +59,7 @@ def test_ipv6(site):
     text = http(f"""server {{ listen 80; listen [::]:80; listen 443 ssl; listen [::]:443 ssl; {CERTIFICATE}
         listen {other}; listen [::]:{other}; location / {{ proxy_pass http://@a; }} }}""")
     text += f"stream {{ server {{ listen {tcp}; listen [::]:{tcp}; proxy_pass @a; }} }}"
-    second = "server { listen [::]:80; server_name b.test; return 204; }"
+    second = "server { listen 80; listen [::]:80; server_name b.test; return 204; }"
     with contextlib.ExitStack() as first:
         first.enter_context(site.imported(text, options=STRICT))
         for port in (*site.ports, other, tcp):
@@ -69,6 +69,43 @@ def test_ipv6(site):
             assert site.api.get("listeners", "ipv6-http-second")["status"]["admitted"]
             first.close()
             assert site.send(site.ports[0], headers={"Host": "b.test"}, source="::1", address="::1")[0].status == 204
+
+
+FAMILIES = """server { listen @port0 TLS; server_name four.test; return 200 four; }
+    server { listen [::]:@port0 TLS; server_name six.test; return 200 six; }
+    server { listen @port0 TLS; listen [::]:@port0 TLS; server_name both.test; return 200 both; }
+    server { listen @port0 TLS; server_name ~^pattern; return 200 pattern; }
+    server { listen [::]:@port1 TLS; return 200 alone; }"""
+
+
+@pytest.mark.parametrize("main, secure, options", [(80, False, STRICT), (443, True, ("--strict",)),
+                                                   (None, True, STRICT), (None, False, ())])
+def test_each_family_reaches_the_server_that_nginx_picks(site, main, secure, options):
+    text = http(CERTIFICATE + FAMILIES.replace("TLS", "ssl" * secure)) + """stream {
+        server { listen @port2; proxy_pass @a; } server { listen [::]:@port2; proxy_pass @b; }
+        server { listen [::]:@port3; proxy_pass @c; } }"""
+    real, ours = ([free_port() for _ in range(4)] for _ in range(2))
+    written = [main or ours[0], *ours[1:]]
+    ours[0] = site.ports[secure] if main else ours[0]
+
+    def reached(ports, index, address, host):
+        try:
+            response, body = site.send(ports[index], secure and index < 2, headers={"Host": host},
+                                       source=address, address=address)
+        except ConnectionRefusedError:
+            return "refused"
+        return response.getheader("X-Origin") or body.decode()
+
+    # Without --strict, a port that has only IPv6 also opens for IPv4.
+    requests = [(index, address, f"{host}.test") for index in ((0, 1, 2, 3) if options else (0, 2))
+                for address in ("127.0.0.1", "::1") for host in ("four", "six", "both", "pattern", "other")]
+    with site.real("load_module /usr/lib/nginx/modules/ngx_stream_module.so;" + bound(text, real), real[:1]):
+        expected = [reached(real, *request) for request in requests]
+    assert expected[:10] == "four four both pattern four six six both six six".split()
+    with site.imported(bound(text, written), options=options):
+        wait_for([("::1", port) for port in ours] + [ours[2]] if options else [("::1", ours[0]), ("::1", ours[2])])
+        for request, result in zip(requests, expected):
+            assert reached(ours, *request) == result, request
 
 
 def test_without_strict_ipv6_needs_no_admin():
@@ -87,8 +124,9 @@ def no_ipv6():
 
 def test_a_machine_without_ipv6_serves_ipv4(no_ipv6, make_site):
     own, other, tcp = make_site(LoopbackSite), free_port(), free_port()
-    text = http(f"server {{ listen [::]:80; listen [::]:{other}; return 200; }}")
-    with own.imported(text + f"stream {{ server {{ listen [::]:{tcp}; proxy_pass @a; }} }}", options=STRICT):
+    text = http(f"server {{ listen [::]:80 ipv6only=off; listen {other}; listen [::]:{other}; return 200; }}")
+    text += f"stream {{ server {{ listen [::]:{tcp} ipv6only=off; proxy_pass @a; }} }}"
+    with own.imported(text, options=STRICT):
         assert [own.send(port)[0].status for port in (own.ports[0], other, tcp)] == [200] * 3
         assert own.api.is_ready()
         assert [item["status"]["admitted"] for item in own.api.list("listeners")] == [True, True]
