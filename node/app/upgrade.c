@@ -172,7 +172,7 @@ static void health_handoff_send(const struct routing *routing, struct handoff *c
             bool is_up = one->told == PROXY_HEALTH_UP;
             if (one->told == PROXY_HEALTH_DOWN || (is_up && pool->starts_down)) {
                 struct handoff_message message = {.type = HANDOFF_UNHEALTHY, .values = {is_up}};
-                (void)addr_format(&one->addr, message.address);
+                (void)addr_format(&one->addr.ip, message.address);
                 (void)snprintf(message.text, sizeof(message.text), "%s", pool->name);
                 handoff_send(channel, &message, -1);
             }
@@ -188,7 +188,7 @@ void health_handoff_receive(struct routing *routing, const struct handoff_messag
     if (pool == NULL || addr_parse(message->address, &addr, NULL) != RC_OK) {
         return;
     }
-    struct watched *watched = pool_find_watched(pool, &addr);
+    struct watched *watched = pool_find_watched(pool, ENDPOINT_IP(addr));
     if (watched != NULL) {
         watched_inherit(watched, message->values[0] != 0 ? VOTES_HINT_UP : VOTES_HINT_WAS_DOWN);
     }

@@ -28,8 +28,8 @@ struct look {
     struct probe_h2 *h2;       /* NULL unless the probe uses HTTP/2 */
     struct probe_steps *steps; /* NULL unless the check has steps */
     struct buf request;
-    struct addr addr;
-    look_done_fn done; /* NULL once cancelled or called */
+    struct endpoint_addr addr; /* a copy */
+    look_done_fn done;         /* NULL once cancelled or called */
     void *arg;
 };
 
@@ -44,6 +44,7 @@ static void look_free(struct look *look)
     buf_deinit(&look->cipher);
     buf_deinit(&look->plain);
     check_spec_unref(look->spec);
+    endpoint_addr_deinit(&look->addr);
     mem_free(look);
 }
 
@@ -89,11 +90,11 @@ static enum look_result result_of(int uv_code)
                : LOOK_CONNECT;
 }
 
-static enum look_result connect_failed(const struct addr *addr, int uv_code,
+static enum look_result connect_failed(const struct endpoint_addr *addr, int uv_code,
                                        char why[LOOK_TEXT_MAX])
 {
-    char where[ADDR_TEXT_MAX];
-    (void)snprintf(why, LOOK_TEXT_MAX, "connect to %s: %s", addr_format(addr, where),
+    char where[ENDPOINT_TEXT_MAX];
+    (void)snprintf(why, LOOK_TEXT_MAX, "connect to %s: %s", endpoint_addr_format(addr, where),
                    uv_strerror(uv_code));
     return result_of(uv_code);
 }
@@ -295,8 +296,8 @@ static int send_proxy_header(struct look *look)
     struct addr local;
     stream_local_addr(look->io.stream, &local);
     char header[PROXY_HEADER_OUT_MAX + 1];
-    size_t len = version == 1 ? proxy_header_v1(header, &local, &look->addr)
-                              : proxy_header_v2(header, &local, &look->addr);
+    size_t len = version == 1 ? proxy_header_v1(header, &local, &look->addr.ip)
+                              : proxy_header_v2(header, &local, &look->addr.ip);
     return stream_write(look->io.stream, header, len);
 }
 
@@ -346,13 +347,13 @@ static const struct stream_ops probe_stream_ops = {
 
 /* ---- begin and end ---- */
 
-static struct look *look_new(const struct check_spec *spec, const struct addr *addr)
+static struct look *look_new(const struct check_spec *spec, const struct endpoint_addr *addr)
 {
     struct look *look = mem_new(sizeof(*look));
     look->spec = check_spec_ref(unconst(spec));
-    look->addr = *addr;
-    if (spec->port != 0) {
-        addr_set_port(&look->addr, spec->port);
+    look->addr = endpoint_addr_copy(addr);
+    if (spec->port != 0 && addr->socket == NULL) {
+        addr_set_port(&look->addr.ip, spec->port);
     }
     look->io.cipher = &look->cipher;
     buf_init(&look->request, CHECK_REQUEST_BYTES_MAX * 2);
@@ -393,7 +394,7 @@ enum look_result look_start(const struct look_ask *ask, struct look **ret_look,
         look_free(look);
         return result;
     }
-    look->io.stream = stream_connect(ask->loop, &look->addr, &probe_stream_ops, look);
+    look->io.stream = stream_connect(ask->loop, &look->addr.ip, &probe_stream_ops, look);
     if (!stream_is_open(look->io.stream)) {
         result = connect_failed(&look->addr, stream_error(look->io.stream), why);
         look_cancel(look);

@@ -11,7 +11,7 @@
 #ifndef SKEIN_NODE_HEALTH_LOOK_H
 #define SKEIN_NODE_HEALTH_LOOK_H
 
-#include "node/base/addr.h"
+#include "node/base/endpoint_addr.h"
 #include "node/health/judge.h"
 #include "node/tls/tls_lib.h"
 
@@ -28,7 +28,7 @@ typedef void (*look_done_fn)(void *arg, enum look_result result, const char *why
 struct look_ask {
     uv_loop_t *loop;
     const struct check_spec *spec;
-    const struct addr *addr;
+    const struct endpoint_addr *addr;
     const char *host;    /* what the request calls the endpoint, unless the check names a host */
     struct tls_lib *tls; /* of this thread, when the check wants TLS; outlives the look */
     look_done_fn done;

@@ -37,9 +37,9 @@ struct prober_target {
     uint64_t observed_ms; /* prober_view */
     uint64_t failing_ms;
     uint32_t floor_ms;
-    struct addr addr;
-    char *host; /* NULL: the address */
-    char *why;  /* NULL: nothing was wrong */
+    struct endpoint_addr addr; /* a copy */
+    char *host;                /* NULL: the address */
+    char *why;                 /* NULL: nothing was wrong */
     void *owner;
 };
 
@@ -210,7 +210,7 @@ static void begin(struct prober *prober, struct prober_target *target, uint64_t 
 {
     char text[ADDR_TEXT_MAX];
     char why[LOOK_TEXT_MAX] = "";
-    const char *host = target->host != NULL ? target->host : addr_format(&target->addr, text);
+    const char *host = target->host != NULL ? target->host : addr_format(&target->addr.ip, text);
     agenda_clear(&prober->overdue, &target->moment);
     fair_start(&prober->queue, &target->job);
     target->started_ms = now;
@@ -319,13 +319,13 @@ void prober_free(struct prober *prober)
     uv_close((uv_handle_t *)&prober->timer, on_timer_closed);
 }
 
-struct prober_target *prober_add(struct prober *prober, const struct addr *addr, const char *host,
-                                 struct check_spec *spec, void *owner)
+struct prober_target *prober_add(struct prober *prober, const struct endpoint_addr *addr,
+                                 const char *host, struct check_spec *spec, void *owner)
 {
     struct prober_target *target = mem_new(sizeof(*target));
     target->prober = prober;
     target->spec = check_spec_ref(spec);
-    target->addr = *addr;
+    target->addr = endpoint_addr_copy(addr);
     target->host = host != NULL ? mem_strdup(host) : NULL;
     target->owner = owner;
     prober->count++;
@@ -371,6 +371,7 @@ void prober_remove(struct prober *prober, struct prober_target *target)
     ASSERT(prober->count > 0);
     prober->count--;
     check_spec_unref(target->spec);
+    endpoint_addr_deinit(&target->addr);
     mem_free(target->host);
     mem_free(target->why);
     mem_free(target);

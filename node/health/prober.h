@@ -11,8 +11,8 @@
 #ifndef SKEIN_NODE_HEALTH_PROBER_H
 #define SKEIN_NODE_HEALTH_PROBER_H
 
-#include "node/base/addr.h"
 #include "node/base/buf.h"
+#include "node/base/endpoint_addr.h"
 #include "node/health/check_spec.h"
 #include "node/health/judge.h"
 
@@ -56,8 +56,8 @@ void prober_free(struct prober *prober);
  * Look at addr from now on, the first time at once. host: what requests call it (NULL: the
  * address); copied. The target keeps a reference of its own on spec.
  */
-struct prober_target *prober_add(struct prober *prober, const struct addr *addr, const char *host,
-                                 struct check_spec *spec, void *owner);
+struct prober_target *prober_add(struct prober *prober, const struct endpoint_addr *addr,
+                                 const char *host, struct check_spec *spec, void *owner);
 
 /* Charges the probes of a target that was just added to a tenant_of, instead of the node. */
 void prober_set_tenant(struct prober_target *target, uint64_t tenant);

@@ -605,7 +605,7 @@ int backend_set(struct proxy *proxy, struct backend *backend, const struct proxy
     return rc;
 }
 
-void backend_health(struct proxy *proxy, struct backend *backend, const struct addr *addr,
+void backend_health(struct proxy *proxy, struct backend *backend, const struct endpoint_addr *addr,
                     enum proxy_health health)
 {
     backend_set_health(backend, addr, health, time_mono_ms());

@@ -67,7 +67,7 @@ static void configure(void)
     struct err_info err;
     struct backend *backend = backend_new(proxy, "fuzz/b");
     const struct proxy_backend policy = {.idle_per_endpoint_max = PROXY_POOL_DEFAULT};
-    const struct proxy_endpoint endpoint = {.addr = endpoint_addr, .weight = 1};
+    const struct proxy_endpoint endpoint = {.addr.ip = endpoint_addr, .weight = 1};
     const struct proxy_target target = {.backend = backend, .weight = 1};
     const struct proxy_rule rule = {
         .route = "fuzz/r", .path = "/", .targets = &target, .target_count = 1};

@@ -272,7 +272,7 @@ static int cmd_backend(char **words, size_t count)
         }
         endpoints[n].draining = draining;
         endpoints[n].weight = take_weight(words[i]);
-        int rc = addr_parse(words[i], &endpoints[n].addr, &err);
+        int rc = addr_parse(words[i], &endpoints[n].addr.ip, &err);
         if (rc != RC_OK) {
             return rc;
         }
@@ -287,7 +287,7 @@ static int cmd_health(char **words)
     struct addr addr;
     int rc = addr_parse(words[2], &addr, &err);
     if (rc == RC_OK) {
-        backend_health(proxy, backend_named(words[1]), &addr,
+        backend_health(proxy, backend_named(words[1]), ENDPOINT_IP(addr),
                        strcmp(words[3], "up") == 0 ? PROXY_HEALTH_UP : PROXY_HEALTH_DOWN);
     }
     return rc;

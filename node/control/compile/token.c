@@ -31,9 +31,9 @@ void token_make(const struct token_keys *keys, const char *backend, struct proxy
         return;
     }
     char input[INPUT_MAX];
-    char addr[ADDR_TEXT_MAX];
-    int len =
-        snprintf(input, sizeof(input), "%s%c%s", backend, '\0', addr_format(&endpoint->addr, addr));
+    char addr[ENDPOINT_TEXT_MAX];
+    int len = snprintf(input, sizeof(input), "%s%c%s", backend, '\0',
+                       endpoint_addr_format(&endpoint->addr, addr));
     size_t used = MIN((size_t)len, sizeof(input) - 1);
     input[used] = 1; /* the number of the first block that HKDF expands */
     uint8_t *const tokens[] = {endpoint->token, endpoint->old_token};

@@ -45,7 +45,7 @@ struct run_target {
     struct probe_run *run;
     struct prober_target *target;
     size_t index; /* of the request's address */
-    char address[ADDR_TEXT_MAX];
+    char address[ENDPOINT_TEXT_MAX];
     bool is_done;
 };
 
@@ -129,13 +129,13 @@ static void expire_candidates(struct probes *probes, uint64_t now_ms)
 }
 
 /* routing.has_passed */
-static bool has_passed(void *ctx, const char *id, const struct addr *addr)
+static bool has_passed(void *ctx, const char *id, const struct endpoint_addr *addr)
 {
     const struct probes *probes = ctx;
     const struct candidate *candidate = NULL;
     HASH_FIND_STR(probes->candidates, id, candidate);
     for (size_t i = 0; candidate != NULL && i < candidate->passed_count; i++) {
-        if (addr_compare(&candidate->passed[i], addr) == 0) {
+        if (addr_compare(&candidate->passed[i], &addr->ip) == 0) {
             return true;
         }
     }
@@ -193,13 +193,13 @@ static void on_vote(void *owner, enum check_vote vote, const char *why)
 }
 
 static void add_targets(struct probe_run *run, const struct pool *pool, size_t index,
-                        const struct addr *addr, const char *host)
+                        const struct endpoint_addr *addr, const char *host)
 {
     Skein__Deploy__ProbeResult *result = &run->results[index];
     const struct endpoint_node node = {.pool = unconst(pool),
                                        .written_by = (uint8_t)run->request->writer};
     struct routing_health denial;
-    char text[ADDR_TEXT_MAX];
+    char text[ENDPOINT_TEXT_MAX];
     if (egress_denial(&node, addr, &denial)) {
         set_outcome(run, index, OUTCOME(Denied), NULL, denial.message);
         return;
@@ -209,7 +209,7 @@ static void add_targets(struct probe_run *run, const struct pool *pool, size_t i
         return;
     }
     result->resolved = mem_grow(result->resolved, result->n_resolved + 1, sizeof(char *));
-    result->resolved[result->n_resolved++] = mem_strdup(addr_format(addr, text));
+    result->resolved[result->n_resolved++] = mem_strdup(endpoint_addr_format(addr, text));
     char *authority = authority_without_dot(host);
     for (size_t i = 0; i < run->checks.count; i++) {
         struct run_target *target = mem_new(sizeof(*target));
@@ -266,7 +266,8 @@ static void add_name(struct probe_run *run, const struct pool *pool, size_t inde
         if (colon != NULL) {
             addr_set_port(&addr, (uint16_t)strtoul(colon + 1, NULL, 10));
         }
-        add_targets(run, pool, index, &addr, colon != NULL ? address : view.targets[i].authority);
+        add_targets(run, pool, index, ENDPOINT_IP(addr),
+                    colon != NULL ? address : view.targets[i].authority);
     }
 }
 
@@ -290,7 +291,7 @@ static void add_address(struct probe_run *run, const struct pool *pool, size_t i
         set_outcome(run, index, OUTCOME(Skipped), NULL,
                     "too many addresses were probed in the last 30 s");
     } else if (is_ip) {
-        add_targets(run, pool, index, &addr, NULL);
+        add_targets(run, pool, index, ENDPOINT_IP(addr), NULL);
     } else {
         add_name(run, pool, index, candidate);
     }

@@ -365,14 +365,14 @@ void explain_binding(struct explanation *explanation, const struct question *que
     };
     for (size_t i = 0; i < route->target_count; i++) {
         const struct pool *pool = route->pools[i];
-        struct addr addr;
-        char text[ADDR_TEXT_MAX];
+        struct endpoint_addr addr;
+        char text[ENDPOINT_TEXT_MAX];
         enum proxy_bound bound =
             pool->backend != NULL ? backend_bound(pool->backend, &binding, &addr) : PROXY_UNBOUND;
         const Skein__BackendSpec *spec = pool_spec(pool);
         if (bound == PROXY_BOUND_FIRST) {
             explain_step(explanation, "balance First sends it to %s of Backend %s",
-                         addr_format(&addr, text), pool->name);
+                         endpoint_addr_format(&addr, text), pool->name);
         } else if (bound == PROXY_UNBOUND && spec != NULL && spec->n_endpoint_order > 0) {
             explain_step(explanation, "balance First tries %s of Backend %s, then the next ones",
                          spec->endpoint_order[0], pool->name);
@@ -381,7 +381,7 @@ void explain_binding(struct explanation *explanation, const struct question *que
                          bound == PROXY_BOUND_HASH ? "the hash key"
                          : binding.is_header       ? "the sticky header"
                                                    : "the sticky cookie",
-                         addr_format(&addr, text), pool->name);
+                         endpoint_addr_format(&addr, text), pool->name);
         }
     }
 }

@@ -22,9 +22,9 @@ enum {
     SUCCESS_MS = 3000,
 };
 
-static bool is_comparable(const struct pool *pool, const struct addr *addr)
+static bool is_comparable(const struct pool *pool, const struct endpoint_addr *addr)
 {
-    return pool->extra->share.always || !share_is_local(addr);
+    return pool->extra->share.always || !share_is_local(&addr->ip);
 }
 
 size_t endpoints_in_index(const struct routing *routing)
@@ -109,12 +109,12 @@ static bool is_complete(const struct sampled_namespace *space)
 }
 
 static size_t previous_addresses(const struct endpoint_sample *previous, uint64_t endpoint,
-                                 struct addr addrs[RESOLVER_ADDRS_MAX])
+                                 struct endpoint_addr addrs[RESOLVER_ADDRS_MAX])
 {
     size_t count = 0;
     for (size_t i = 0; i < previous->reach.count && count < RESOLVER_ADDRS_MAX; i++) {
         if (previous->endpoints[i] == endpoint) {
-            addrs[count++] = previous->addresses[i];
+            addrs[count++] = (struct endpoint_addr){.ip = previous->addresses[i]};
         }
     }
     return count;
@@ -126,7 +126,7 @@ static void offer_pool(const struct pool *pool, const struct endpoint_sample *pr
 {
     uint64_t ranks[] = {0, UINT32_MAX};
     for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
-        struct addr addrs[RESOLVER_ADDRS_MAX];
+        struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
         uint64_t endpoint = hash_sip64(0, 0, node->id, strlen(node->id));
         size_t count = node_offered_addresses(node, addrs);
         if (count == 0 && node->host != NULL && !pool_is_active(pool->routing, pool)) {
@@ -139,7 +139,7 @@ static void offer_pool(const struct pool *pool, const struct endpoint_sample *pr
                 space->count < PER_NAMESPACE_MAX || *rank < space->best[PER_NAMESPACE_MAX - 1].rank;
             if (fits && is_comparable(pool, &addrs[i]) && egress_allows(node, &addrs[i])) {
                 insert_by_rank(space, &(struct sampled_address){
-                                          .addr = addrs[i],
+                                          .addr = addrs[i].ip,
                                           .endpoint = endpoint,
                                           .shards = pool->sampled_shards,
                                           .rank = (*rank)++,
@@ -377,7 +377,7 @@ void endpoint_probe_coverage(const struct routing *routing, uint64_t now_ms,
     }
     *ret_coverage = (struct probe_coverage){.is_failing = evidence.failure_ms != 0};
     if (best != NULL && evidence.success_ms == 0) {
-        ret_coverage->substitute = best->addr;
+        ret_coverage->substitute = best->addr.ip;
         ret_coverage->substitute_interval_ms = best->pool->extra->check->pace.interval_ms;
     }
 }
@@ -386,7 +386,7 @@ static struct evidence pool_evidence(const struct pool *pool, uint64_t now_ms)
 {
     struct evidence evidence = {0};
     for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
-        struct addr addrs[RESOLVER_ADDRS_MAX];
+        struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
         size_t count = node_offered_addresses(node, addrs);
         for (size_t i = 0; i < count; i++) {
             if (!is_comparable(pool, &addrs[i])) {

@@ -105,7 +105,7 @@ static enum connect_result poll_address(struct reachability *self, const struct 
         }
         one = mem_new(sizeof(*one));
         one->addr = *addr;
-        one->target = prober_add(self->prober, addr, NULL, self->connect, NULL);
+        one->target = prober_add(self->prober, ENDPOINT_IP(*addr), NULL, self->connect, NULL);
         prober_seed(self->prober, one->target, CHECK_UNKNOWN, 0, CONNECT_MS);
         HASH_ADD(hh, self->targets, addr, sizeof(one->addr), one);
     }

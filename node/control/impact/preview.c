@@ -57,8 +57,9 @@ const struct admin_change *preview_next_change(const struct preview *after)
 bool endpoint_is_usable(const struct endpoint_node *node)
 {
     struct proxy_endpoint offer;
+    const struct endpoint_addr addr = node_addr(node);
     return node_offers(node, &offer) && offer.weight > 0 && !offer.draining &&
-           (node->host != NULL || egress_allows(node, &node->addr));
+           (node->host != NULL || egress_allows(node, &addr));
 }
 
 void preview_reads_endpoints(const struct preview *preview, const char *backend)

@@ -153,7 +153,7 @@ static unsigned rank_of(const struct pool *pool, const struct proxy_endpoint *en
 }
 
 /* Returns the number of the best usable endpoints, and sets the one that `turn` selects. */
-static size_t choose_endpoint(const struct pool *pool, size_t turn, struct addr *ret_addr)
+static size_t choose_endpoint(const struct pool *pool, size_t turn, struct endpoint_addr *ret_addr)
 {
     struct pool_expansion all;
     pool_expand(pool, &all);
@@ -209,7 +209,7 @@ static struct check_spec *make_request(const struct route *entry, const char *na
 static void attempt(struct on_demand *self, struct demand_route *route, struct ask *ask)
 {
     const struct route *entry = entry_of(self, route);
-    struct addr addr;
+    struct endpoint_addr addr;
     size_t count = choose_endpoint(pool_of(entry), route->endpoint, &addr);
     ask->endpoint = route->endpoint;
     ask->may_retry = ++ask->attempts < MIN(count, (size_t)ATTEMPTS_MAX);

@@ -104,7 +104,7 @@ static void set_fill(struct forward_set *set)
         HASH_FIND(hh, forward->members, &set->owners[i], sizeof(uint64_t), member);
         if (takes_traffic(member, set->is_udp)) {
             endpoints[count++] = (struct proxy_endpoint){
-                .addr = member->data,
+                .addr.ip = member->data,
                 .weight = 1,
                 .backup = member->locality != LOCALITY_SAME_ZONE,
                 .locality = member->locality,

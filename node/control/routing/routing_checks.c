@@ -73,20 +73,21 @@ static void log_verdict(struct watched *watched, enum proxy_health before)
 {
     char why[ROUTING_TEXT_MAX] = "";
     struct pool *pool = watched->pool;
-    char text[ADDR_TEXT_MAX];
+    char text[ENDPOINT_TEXT_MAX];
     uint32_t left_out = 0;
     if (before == PROXY_HEALTH_UNKNOWN && watched->told == PROXY_HEALTH_UP) {
         log_debug("endpoint is up", "backend=%s address=%s", pool->name,
-                  addr_format(&watched->addr, text));
+                  endpoint_addr_format(&watched->addr, text));
     } else if (!log_limit_pass(&pool->routing->health_log, LOG_BURST, &left_out)) {
         return;
     } else if (watched->told == PROXY_HEALTH_UP) {
         log_info("endpoint is up", "backend=%s address=%s more=%u", pool->name,
-                 addr_format(&watched->addr, text), left_out);
+                 endpoint_addr_format(&watched->addr, text), left_out);
     } else if (watched->told == PROXY_HEALTH_DOWN) {
         watched_reason(watched, why, sizeof(why));
         log_info("endpoint is down", "backend=%s address=%s reason=\"%s\" more=%u", pool->name,
-                 addr_format(&watched->addr, text), why[0] != '\0' ? why : "inherited", left_out);
+                 endpoint_addr_format(&watched->addr, text), why[0] != '\0' ? why : "inherited",
+                 left_out);
     }
 }
 
@@ -104,7 +105,7 @@ static void set_verdict(struct watched *watched, enum proxy_health verdict)
     watched->share.since_wall_ms = time_wall_ms();
     backend_health(pool->routing->proxy, pool->backend, &watched->addr, verdict);
     if (pool_counts_down(pool, before) || verdict == PROXY_HEALTH_DOWN) {
-        srv_health_changed(pool, &watched->addr);
+        srv_health_changed(pool, &watched->addr.ip);
     }
     if (verdict == PROXY_HEALTH_DOWN) {
         backend_report_failure(pool->backend);
@@ -148,10 +149,23 @@ static const struct prober_ops prober_ops = {.on_vote = on_vote};
 
 /* ---- who is looked at ---- */
 
-struct watched *pool_find_watched(const struct pool *pool, const struct addr *addr)
+/* All bytes of the key are defined. */
+static const void *watched_key(const struct endpoint_addr *addr, unsigned *ret_len)
+{
+    if (addr->socket != NULL) {
+        *ret_len = (unsigned)strlen(addr->socket);
+        return addr->socket;
+    }
+    *ret_len = sizeof(addr->ip);
+    return &addr->ip;
+}
+
+struct watched *pool_find_watched(const struct pool *pool, const struct endpoint_addr *addr)
 {
     struct watched *watched = NULL;
-    HASH_FIND(hh, pool->extra->watched, addr, sizeof(*addr), watched);
+    unsigned len = 0;
+    const void *key = watched_key(addr, &len);
+    HASH_FIND(hh, pool->extra->watched, key, len, watched);
     return watched;
 }
 
@@ -198,21 +212,23 @@ static enum votes_hint find_hint(const struct routing *routing, const struct wat
                                                                             : VOTES_HINT_NONE;
 }
 
-static void watched_add(struct routing *routing, struct pool *pool, const struct addr *addr,
-                        const struct endpoint_node *node, struct check_spec *check,
-                        bool is_new_owner)
+static void watched_add(struct routing *routing, struct pool *pool,
+                        const struct endpoint_addr *addr, const struct endpoint_node *node,
+                        struct check_spec *check, bool is_new_owner)
 {
     struct watched *watched = mem_new(sizeof(*watched));
     watched->check = check;
     watched->pool = pool;
-    watched->addr = *addr;
+    watched->addr = endpoint_addr_copy(addr);
     watched->wanted = true;
     const char *host = node->host != NULL ? endpoint_spec(endpoint_object(node))->address : NULL;
-    const struct resolver_target *target = srv_target(node, addr);
+    const struct resolver_target *target = srv_target(node, &addr->ip);
     host = target != NULL ? target->authority : host;
     watched->host = authority_without_dot(host);
     pool->extra->verdicts[PROXY_HEALTH_UNKNOWN]++;
-    HASH_ADD(hh, pool->extra->watched, addr, sizeof(watched->addr), watched);
+    unsigned len = 0;
+    const void *key = watched_key(&watched->addr, &len);
+    HASH_ADD_KEYPTR(hh, pool->extra->watched, key, len, watched);
     share_watch(routing, watched);
     watched_inherit(watched, find_hint(routing, watched, node, is_new_owner));
 }
@@ -226,6 +242,7 @@ static void watched_remove(struct routing *routing, struct watched *watched)
     pool->extra->verdicts[watched->told]--;
     HASH_DEL(pool->extra->watched, watched);
     check_spec_unref(watched->check);
+    endpoint_addr_deinit(&watched->addr);
     mem_free(watched->host);
     mem_free(watched);
 }
@@ -303,7 +320,7 @@ static void clear_verdicts(struct pool *pool, const struct pool_expansion *expan
                            bool started_down)
 {
     for (size_t i = 0; i < expansion->count && pool->extra->watched != NULL; i++) {
-        const struct addr *addr = &expansion->endpoints[i].addr;
+        const struct endpoint_addr *addr = &expansion->endpoints[i].addr;
         if (pool->extra->check != NULL && !endpoint_is_unchecked(expansion->nodes[i])) {
             continue;
         }
@@ -311,7 +328,7 @@ static void clear_verdicts(struct pool *pool, const struct pool_expansion *expan
         if (watched != NULL && !watched->wanted &&
             (watched->told != PROXY_HEALTH_UNKNOWN || started_down)) {
             backend_health(pool->routing->proxy, pool->backend, addr, PROXY_HEALTH_UNKNOWN);
-            srv_health_changed(pool, addr);
+            srv_health_changed(pool, &addr->ip);
         }
     }
 }
@@ -333,18 +350,18 @@ void checks_sync(struct routing *routing, struct pool *pool, const struct pool_e
         watched->wanted = false;
     }
     for (size_t i = 0; i < expansion->count; i++) {
-        const struct addr *addr = &expansion->endpoints[i].addr;
+        const struct endpoint_addr *addr = &expansion->endpoints[i].addr;
         watched = pool->extra->watched != NULL ? pool_find_watched(pool, addr) : NULL;
         const struct endpoint_node *node = expansion->nodes[i];
         if (common == NULL || endpoint_is_unchecked(node)) {
             continue;
         }
         if (watched == NULL) {
-            watched_add(routing, pool, addr, node, pool_checks_of(&checks, node, addr, NULL),
+            watched_add(routing, pool, addr, node, pool_checks_of(&checks, node, &addr->ip, NULL),
                         is_new_owner);
         } else if (!watched->wanted) { /* of endpoints with one address, the first decides */
             watched->wanted = true;
-            watched_set_check(watched, pool_checks_of(&checks, node, addr, watched->check));
+            watched_set_check(watched, pool_checks_of(&checks, node, &addr->ip, watched->check));
         }
     }
     pool_checks_deinit(&checks);

@@ -79,7 +79,7 @@ static bool prepare_large_pool(const struct routing *routing, struct pool *pool)
     for (const struct endpoint_node *node = pool->nodes; node != NULL && left != 0;
          node = node->next) {
         if (node->extra != NULL && !node->extra->has_tokens && node->host == NULL) {
-            derive_tokens(routing, node, &(struct proxy_endpoint){.addr = node->addr});
+            derive_tokens(routing, node, &(struct proxy_endpoint){.addr = node_addr(node)});
             left--;
         }
     }

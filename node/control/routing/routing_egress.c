@@ -590,8 +590,10 @@ static struct egress_decision decide_client_ports(const struct endpoint_node *no
 }
 
 static struct egress_decision decide_and_link(const struct endpoint_node *node,
-                                              const struct addr *addr, struct egress_links *links)
+                                              const struct endpoint_addr *endpoint,
+                                              struct egress_links *links)
 {
+    const struct addr *addr = &endpoint->ip;
     struct egress_decision traffic = node->pool->keeps_port ? decide_client_ports(node, addr, links)
                                                             : decide_traffic(node, addr, links);
     uint16_t port = probe_port(node, addr);
@@ -605,7 +607,8 @@ static struct egress_decision decide_and_link(const struct endpoint_node *node,
     return outranks(&probe, &traffic) ? probe : traffic;
 }
 
-static struct egress_decision decide(const struct endpoint_node *node, const struct addr *addr)
+static struct egress_decision decide(const struct endpoint_node *node,
+                                     const struct endpoint_addr *addr)
 {
     return decide_and_link(node, addr, &(struct egress_links){0});
 }
@@ -636,19 +639,20 @@ static char *describe(const struct egress_decision *decision)
                       decision->denial != NULL ? decision->denial : effect);
 }
 
-bool egress_allows(const struct endpoint_node *node, const struct addr *addr)
+bool egress_allows(const struct endpoint_node *node, const struct endpoint_addr *addr)
 {
     return decide(node, addr).denial == NULL;
 }
 
 bool egress_is_listener(const struct endpoint_node *node)
 {
-    return decide(node, &node->addr).listener != LISTEN_NONE;
+    const struct endpoint_addr addr = node_addr(node);
+    return decide(node, &addr).listener != LISTEN_NONE;
 }
 
 bool egress_allows_any(const struct endpoint_node *node)
 {
-    struct addr addrs[RESOLVER_ADDRS_MAX];
+    struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
     for (size_t i = node_offered_addresses(node, addrs); i > 0; i--) {
         if (egress_allows(node, &addrs[i - 1])) {
             return true;
@@ -657,7 +661,7 @@ bool egress_allows_any(const struct endpoint_node *node)
     return false;
 }
 
-bool egress_denial(const struct endpoint_node *node, const struct addr *addr,
+bool egress_denial(const struct endpoint_node *node, const struct endpoint_addr *addr,
                    struct routing_health *ret_health)
 {
     struct egress_decision decision = decide(node, addr);
@@ -685,7 +689,7 @@ struct egress_survey {
 static void survey_endpoint(struct egress_survey *survey, const struct endpoint_node *node)
 {
     const struct routing *routing = node->pool->routing;
-    struct addr addrs[RESOLVER_ADDRS_MAX];
+    struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
     size_t count = node_offered_addresses(node, addrs);
     if (node->host != NULL && !pool_is_active(routing, node->pool)) {
         /* Only the owners resolve this name, so assume that it may be a member's. */
@@ -709,7 +713,8 @@ static void survey_endpoint(struct egress_survey *survey, const struct endpoint_
         }
         if (decision.denial != NULL) {
             survey->denied++;
-            survey->denied_hash += hash_sip64((uintptr_t)node, 0, &addrs[i], addr_len(&addrs[i]));
+            survey->denied_hash +=
+                hash_sip64((uintptr_t)node, 0, &addrs[i].ip, addr_len(&addrs[i].ip));
         }
     }
 }

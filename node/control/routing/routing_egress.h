@@ -60,10 +60,10 @@ void egress_pool_drop(struct pool *pool);
 void egress_free(struct routing *routing);
 
 /* addr is the endpoint's address, or one that its name resolves to. */
-bool egress_allows(const struct endpoint_node *node, const struct addr *addr);
+bool egress_allows(const struct endpoint_node *node, const struct endpoint_addr *addr);
 
 /* If addr is denied, sets ret_health to Down with the reason and returns true. */
-bool egress_denial(const struct endpoint_node *node, const struct addr *addr,
+bool egress_denial(const struct endpoint_node *node, const struct endpoint_addr *addr,
                    struct routing_health *ret_health);
 
 /* The Backend's nameservers that are not denied, separated by commas; NULL if it names none. Free

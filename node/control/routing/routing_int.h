@@ -215,7 +215,7 @@ struct routing {
     bool (*owner_health)(void *ctx, const char *id, struct routing_health *ret_health);
     void *owner_health_ctx;
     /* Whether the address of a new endpoint has just passed the probes of a deployment, or NULL. */
-    bool (*has_passed)(void *ctx, const char *id, const struct addr *addr);
+    bool (*has_passed)(void *ctx, const char *id, const struct endpoint_addr *addr);
     void *has_passed_ctx;
     /* Learns that the routes of a host, or their admission, may change in the next flush. */
     void (*on_host_marked)(void *ctx, const char *name);
@@ -343,7 +343,12 @@ size_t node_name_addresses(const struct endpoint_node *node, struct addr *ret_ad
 
 /* The endpoint's address, or those of its name; none if it takes no requests. */
 size_t node_offered_addresses(const struct endpoint_node *node,
-                              struct addr addrs[RESOLVER_ADDRS_MAX]);
+                              struct endpoint_addr addrs[RESOLVER_ADDRS_MAX]);
+/* The same, also if the endpoint is disabled. */
+size_t node_addresses(const struct endpoint_node *node,
+                      struct endpoint_addr addrs[RESOLVER_ADDRS_MAX]);
+/* The address of an endpoint that is not a name. Its texts last until the next change. */
+struct endpoint_addr node_addr(const struct endpoint_node *node);
 
 /* ---- routing_checks.c: active checks ---- */
 
@@ -368,7 +373,7 @@ static inline bool pool_counts_down(const struct pool *pool, enum proxy_health h
 }
 
 /* NULL: it is not checked. */
-struct watched *pool_find_watched(const struct pool *pool, const struct addr *addr);
+struct watched *pool_find_watched(const struct pool *pool, const struct endpoint_addr *addr);
 
 /* NULL without a Settings object. */
 static inline const Skein__SettingsSpec *settings_spec_of(const struct routing *routing)

@@ -98,14 +98,30 @@ size_t node_name_addresses(const struct endpoint_node *node, struct addr *ret_ad
     return count;
 }
 
-size_t node_offered_addresses(const struct endpoint_node *node,
-                              struct addr addrs[RESOLVER_ADDRS_MAX])
+struct endpoint_addr node_addr(const struct endpoint_node *node)
 {
-    if (!node_is_offered(node)) {
-        return 0;
+    return (struct endpoint_addr){.ip = node->addr};
+}
+
+size_t node_addresses(const struct endpoint_node *node,
+                      struct endpoint_addr addrs[RESOLVER_ADDRS_MAX])
+{
+    if (node->host == NULL) {
+        addrs[0] = node_addr(node);
+        return 1;
     }
-    addrs[0] = node->addr;
-    return node->host != NULL ? node_name_addresses(node, addrs, RESOLVER_ADDRS_MAX) : 1;
+    struct addr resolved[RESOLVER_ADDRS_MAX];
+    size_t count = node_name_addresses(node, resolved, RESOLVER_ADDRS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        addrs[i] = (struct endpoint_addr){.ip = resolved[i]};
+    }
+    return count;
+}
+
+size_t node_offered_addresses(const struct endpoint_node *node,
+                              struct endpoint_addr addrs[RESOLVER_ADDRS_MAX])
+{
+    return node_is_offered(node) ? node_addresses(node, addrs) : 0;
 }
 
 /* ---- watching ---- */
@@ -234,8 +250,8 @@ static void apply_order(const struct pool *pool, struct endpoint_node **nodes, s
 static void expand_name(struct endpoint_node *node, const struct proxy_endpoint *offer,
                         struct pool_expansion *expansion)
 {
-    struct addr addrs[RESOLVER_ADDRS_MAX];
-    size_t count = node_name_addresses(node, addrs, RESOLVER_ADDRS_MAX);
+    struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
+    size_t count = node_addresses(node, addrs);
     size_t first = expansion->count;
     for (size_t i = 0; i < count; i++) {
         if (!egress_allows(node, &addrs[i])) {
@@ -308,10 +324,10 @@ void pool_expand(const struct pool *pool, struct pool_expansion *ret_expansion)
         if (offer.backup && has_no_backups) {
             offer.weight = 0;
         }
+        offer.addr = node_addr(nodes[i]);
         if (nodes[i]->host != NULL) {
             expand_name(nodes[i], &offer, expansion);
-        } else if (egress_allows(nodes[i], &nodes[i]->addr)) {
-            offer.addr = nodes[i]->addr;
+        } else if (egress_allows(nodes[i], &offer.addr)) {
             expansion->nodes[expansion->count] = nodes[i];
             expansion->endpoints[expansion->count++] = offer;
         }

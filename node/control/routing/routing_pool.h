@@ -29,7 +29,7 @@ struct endpoint_node {
     char *host;                        /* of a name, else NULL */
     struct resolver_watch *watch;      /* of a name that is in use */
     struct endpoint_node *prev, *next; /* in pool->nodes */
-    struct addr addr;                  /* unset: it is a name */
+    struct addr addr;                  /* unset: it is a name or a socket; see node_addr */
     uint16_t port;                     /* of a name */
     uint8_t written_by;                /* metadata.writtenBy */
     bool name_failing : 1;             /* its last look-up failed, and the log says so */
@@ -38,6 +38,7 @@ struct endpoint_node {
     bool is_drained : 1; /* it has an EndpointDrain */
     bool is_demoted : 1; /* it counts as a backup, because its agent is lost */
     bool has_check : 1;  /* its spec has a healthCheck */
+    bool is_socket : 1;  /* its id ends with the address */
     char id[];
 };
 
@@ -51,7 +52,7 @@ static inline bool endpoint_node_drains(const struct endpoint_node *node,
 /* One address of a pool under active checks. */
 struct watched {
     struct pool *pool;
-    struct addr addr;             /* the key; all its bytes are defined */
+    struct endpoint_addr addr;    /* a copy; see watched_key */
     char *host;                   /* what checks call it; NULL: the address */
     struct check_spec *check;     /* a reference: the pool's, or the endpoint's own */
     struct prober_target *target; /* NULL: this node does not look at it */

@@ -16,15 +16,15 @@ enum { RECENT_MS = 3000 }; /* longer than the time between two calls, even on a 
 static bool prompt_name(const struct endpoint_node *node, uint64_t now_ms)
 {
     const struct pool *pool = node->pool;
-    struct addr addrs[RESOLVER_ADDRS_MAX];
-    size_t count = node_name_addresses(node, addrs, RESOLVER_ADDRS_MAX);
+    struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
+    size_t count = node_addresses(node, addrs);
     bool has_down = false;
     for (size_t i = 0; i < count; i++) {
         const struct watched *watched = pool_find_watched(pool, &addrs[i]);
         bool is_down = watched != NULL && watched->told == PROXY_HEALTH_DOWN;
         uint64_t failed_ms = backend_connect_failed_ms(pool->backend, &addrs[i]);
         if (is_down || (failed_ms != 0 && failed_ms + RECENT_MS > now_ms)) {
-            resolver_prompt(node->watch, &addrs[i]);
+            resolver_prompt(node->watch, &addrs[i].ip);
         }
         has_down |= is_down;
     }

@@ -188,7 +188,7 @@ static bool can_share(const struct share *share, const struct watched *watched)
 {
     const struct share_pool *pool = &watched->pool->extra->share;
     return share != NULL && share->votes != NULL && !pool->never &&
-           (pool->always || !share_is_local(&watched->addr));
+           (pool->always || !share_is_local(&watched->addr.ip));
 }
 
 static bool has_other_probers(const struct share *share, const struct place *place)
@@ -207,7 +207,7 @@ static uint64_t vote_key(const struct watched *watched)
     const struct pool *pool = watched->pool;
     char text[ADDR_TEXT_MAX];
     uint64_t parts[3];
-    addr_format(&watched->addr, text);
+    addr_format(&watched->addr.ip, text);
     parts[0] = hash_sip64(KEY_SEED[0], KEY_SEED[1], pool->name, strlen(pool->name));
     parts[1] = hash_sip64(KEY_SEED[0] ^ 1, KEY_SEED[1], text, strlen(text));
     parts[2] = watched->check->digest;

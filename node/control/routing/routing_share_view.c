@@ -82,16 +82,12 @@ bool routing_endpoint_observer(const struct routing *routing, const char *id, si
                                struct addr *ret_addr, struct routing_observer *ret_observer)
 {
     struct endpoint_node *node = NULL;
-    struct addr addrs[RESOLVER_ADDRS_MAX];
+    struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
     node = endpoint_find(routing, id);
     if (node == NULL || routing->share == NULL) {
         return false;
     }
-    size_t count = 1;
-    addrs[0] = node->addr;
-    if (node->host != NULL) {
-        count = node_name_addresses(node, addrs, RESOLVER_ADDRS_MAX);
-    }
+    size_t count = node_addresses(node, addrs);
     for (size_t i = 0; i < count; i++) {
         const struct watched *watched = pool_find_watched(node->pool, &addrs[i]);
         if (watched == NULL || !watched->share.is_shared) {
@@ -100,7 +96,7 @@ bool routing_endpoint_observer(const struct routing *routing, const char *id, si
         uint64_t ids[QUORUM_CHECKERS_MAX + 1];
         size_t observers = observer_ids(routing->share, watched, ids);
         if (idx < observers) {
-            *ret_addr = addrs[i];
+            *ret_addr = addrs[i].ip;
             observer_of(routing->share, watched, ids[idx], ret_observer);
             return true;
         }

@@ -40,7 +40,7 @@ void srv_set_weights(const struct endpoint_node *node, struct proxy_endpoint *en
     }
     const struct resolver_target *targets[RESOLVER_ADDRS_MAX];
     for (size_t i = 0; i < count; i++) {
-        targets[i] = srv_target(node, &endpoints[i].addr);
+        targets[i] = srv_target(node, &endpoints[i].addr.ip);
         ASSERT(targets[i] != NULL);
     }
     uint16_t active = targets[first_healthy(node->pool, endpoints, count)]->priority;

@@ -56,7 +56,7 @@ static void say(struct routing_health *health, enum proxy_health verdict, const 
     (void)snprintf(health->message, sizeof(health->message), "%s", text);
 }
 
-static void address_health(const struct endpoint_node *node, const struct addr *addr,
+static void address_health(const struct endpoint_node *node, const struct endpoint_addr *addr,
                            struct routing_health *ret_health)
 {
     *ret_health = (struct routing_health){0};
@@ -110,7 +110,7 @@ static void name_health(const struct endpoint_node *node, size_t *ret_count,
     struct routing_health last = {0};
     for (size_t i = 0; i < count; i++) {
         struct routing_health one;
-        address_health(node, &addrs[i], &one);
+        address_health(node, ENDPOINT_IP(addrs[i]), &one);
         counts[one.health]++;
         since[one.health] = MAX(since[one.health], one.since_wall_ms);
         last = one;
@@ -181,7 +181,8 @@ static void node_health(const struct endpoint_node *node, size_t *ret_count,
         name_health(node, ret_count, ret_health);
         resolve_health(node, ret_health);
     } else {
-        address_health(node, &node->addr, ret_health);
+        const struct endpoint_addr addr = node_addr(node);
+        address_health(node, &addr, ret_health);
     }
     const struct routing *routing = node->pool->routing;
     Skein__HealthCheck check;
@@ -217,7 +218,7 @@ void routing_endpoint_address(const struct routing *routing, const char *id, siz
     *ret_addr = idx < count ? addrs[idx] : (struct addr){0};
     *ret_health = (struct routing_health){0};
     if (idx < count) {
-        address_health(node, ret_addr, ret_health);
+        address_health(node, ENDPOINT_IP(*ret_addr), ret_health);
     }
 }
 

@@ -50,7 +50,7 @@ struct compared_endpoint {
     unsigned avoided_ticks; /* left */
     unsigned status;
     enum measure found; /* MEASURES: it is no outlier */
-    char address[ADDR_TEXT_MAX];
+    char address[ENDPOINT_TEXT_MAX];
 };
 
 struct compared_backend {
@@ -93,7 +93,7 @@ static struct compared_backend *use_backend(struct compared_backend **table, con
 static struct compared_endpoint *use_endpoint(struct compared_backend *backend, const char *address)
 {
     struct compared_endpoint *endpoint = NULL;
-    size_t len = strnlen(address, ADDR_TEXT_MAX - 1);
+    size_t len = strnlen(address, ENDPOINT_TEXT_MAX - 1);
     HASH_FIND(hh, backend->endpoints, address, (unsigned)len, endpoint);
     if (endpoint == NULL && HASH_COUNT(backend->endpoints) < ENDPOINTS_MAX) {
         endpoint = mem_new(sizeof(*endpoint));
@@ -151,12 +151,12 @@ void outliers_add(struct compared_backend **table, const struct proxy_flow *flow
 }
 
 void outliers_note_avoided(struct compared_backend **table, const char *backend,
-                           const struct addr *addr)
+                           const struct endpoint_addr *addr)
 {
-    char address[ADDR_TEXT_MAX];
+    char address[ENDPOINT_TEXT_MAX];
     struct compared_backend *found = use_backend(table, backend, strlen(backend), true);
     struct compared_endpoint *endpoint =
-        found != NULL ? use_endpoint(found, addr_format(addr, address)) : NULL;
+        found != NULL ? use_endpoint(found, endpoint_addr_format(addr, address)) : NULL;
     if (endpoint != NULL) {
         found->idle_ticks = 0;
         endpoint->avoided_ticks = AVOIDED_TICKS;
@@ -255,18 +255,18 @@ void outliers_tick(struct compared_backend **table, void (*visit)(void *arg, con
 }
 
 struct outlier outliers_find(const struct compared_backend *table, const char *backend,
-                             const struct addr *addr)
+                             const struct endpoint_addr *addr)
 {
     const struct compared_backend *found = NULL;
     const struct compared_endpoint *endpoint = NULL;
     struct outlier outlier = {0};
-    char address[ADDR_TEXT_MAX];
+    char address[ENDPOINT_TEXT_MAX];
     HASH_FIND_STR(table, backend, found);
     if (found == NULL) {
         return outlier;
     }
     outlier.clients = recent_clients_within(&found->failed_clients, found->tick, CLIENT_TICKS);
-    (void)addr_format(addr, address);
+    (void)endpoint_addr_format(addr, address);
     HASH_FIND_STR(found->endpoints, address, endpoint);
     if (endpoint == NULL) {
         return outlier;

@@ -6,6 +6,7 @@
 #ifndef SKEIN_NODE_CONTROL_TRAFFIC_OUTLIERS_H
 #define SKEIN_NODE_CONTROL_TRAFFIC_OUTLIERS_H
 
+#include "node/base/endpoint_addr.h"
 #include "node/proxy/api/proxy_flows.h"
 #include "node/proxy/api/proxy_verdicts.h"
 
@@ -25,12 +26,12 @@ struct outlier {
 void outliers_add(struct compared_backend **table, const struct proxy_flow *flow);
 /* Call it while the verdict on the endpoint is VERDICT_AVOIDED. */
 void outliers_note_avoided(struct compared_backend **table, const char *backend,
-                           const struct addr *addr);
+                           const struct endpoint_addr *addr);
 /* Call once a second. It visits the Backends that have an outlier, and `visit` may ask which. */
 void outliers_tick(struct compared_backend **table, void (*visit)(void *arg, const char *backend),
                    void *arg);
 struct outlier outliers_find(const struct compared_backend *table, const char *backend,
-                             const struct addr *addr);
+                             const struct endpoint_addr *addr);
 void outliers_free(struct compared_backend **table);
 
 #endif

@@ -8,6 +8,7 @@
 #include "node/control/traffic/recent_failures.h"
 
 #include "admin/server/problem.h"
+#include "node/base/endpoint_addr.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/rpc_json.h"
@@ -29,7 +30,7 @@ enum {
 
 struct kept_request {
     struct failed_request request;
-    char endpoint[ADDR_TEXT_MAX];
+    char endpoint[ENDPOINT_TEXT_MAX];
 };
 
 struct route_failures {

@@ -10,12 +10,12 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { RECONNECTS_MAX = 1024, INTERVAL_MS = 5000, KEY_MAX = OBJECT_ID_MAX + ADDR_TEXT_MAX + 2 };
+enum { RECONNECTS_MAX = 1024, INTERVAL_MS = 5000, KEY_MAX = OBJECT_ID_MAX + ENDPOINT_TEXT_MAX + 2 };
 
 struct reconnect {
     UT_hash_handle hh;
     struct prober_target *target;
-    struct addr addr;
+    struct endpoint_addr addr; /* a copy */
     uint64_t until_ms;
     char key[]; /* the Backend's id, a NUL and the address */
 };
@@ -50,11 +50,12 @@ static void make_prober(struct reconnects *reconnects)
     reconnects->prober = prober_new(reconnects->loop, &ops);
 }
 
-void reconnects_want(struct reconnects *reconnects, const char *backend, const struct addr *addr,
-                     uint64_t until_ms)
+void reconnects_want(struct reconnects *reconnects, const char *backend,
+                     const struct endpoint_addr *addr, uint64_t until_ms)
 {
-    char key[KEY_MAX], text[ADDR_TEXT_MAX];
-    size_t len = (size_t)snprintf(key, sizeof(key), "%s%c%s", backend, 0, addr_format(addr, text));
+    char key[KEY_MAX], text[ENDPOINT_TEXT_MAX];
+    size_t len =
+        (size_t)snprintf(key, sizeof(key), "%s%c%s", backend, 0, endpoint_addr_format(addr, text));
     uint64_t tenant = tenant_of(backend);
     struct reconnect *item = NULL;
     HASH_FIND(hh, reconnects->items, key, (unsigned)len, item);
@@ -68,7 +69,7 @@ void reconnects_want(struct reconnects *reconnects, const char *backend, const s
         }
         item = mem_new(sizeof(*item) + len + 1);
         memcpy(item->key, key, len);
-        item->addr = *addr;
+        item->addr = endpoint_addr_copy(addr);
         item->target = prober_add(reconnects->prober, addr, NULL, reconnects->check, item);
         prober_set_tenant(item->target, tenant);
         tenant_tally_add(&reconnects->counts, tenant);
@@ -83,6 +84,7 @@ static void remove_item(struct reconnects *reconnects, struct reconnect *item)
     HASH_DEL(reconnects->items, item);
     prober_remove(reconnects->prober, item->target);
     tenant_tally_remove(&reconnects->counts, tenant_of(item->key));
+    endpoint_addr_deinit(&item->addr);
     mem_free(item);
 }
 

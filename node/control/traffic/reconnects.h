@@ -8,7 +8,7 @@
 #ifndef SKEIN_NODE_CONTROL_TRAFFIC_RECONNECTS_H
 #define SKEIN_NODE_CONTROL_TRAFFIC_RECONNECTS_H
 
-#include "node/base/addr.h"
+#include "node/base/endpoint_addr.h"
 
 #include <uv.h>
 
@@ -20,8 +20,8 @@ struct reconnects *reconnects_new(const struct routing *routing, uv_loop_t *loop
 void reconnects_free(struct reconnects *reconnects);
 
 /* Probes the address until `until_ms`, or for longer if this call is repeated. */
-void reconnects_want(struct reconnects *reconnects, const char *backend, const struct addr *addr,
-                     uint64_t until_ms);
+void reconnects_want(struct reconnects *reconnects, const char *backend,
+                     const struct endpoint_addr *addr, uint64_t until_ms);
 /* Passes the results to the data plane. Call it once a second. */
 void reconnects_tick(struct reconnects *reconnects, uint64_t now_ms);
 

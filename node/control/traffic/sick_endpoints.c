@@ -41,7 +41,7 @@ struct sick_endpoints {
 struct symptom {
     const struct endpoint_node *node;
     enum problem_code code;
-    struct addr addr; /* unset: the name has no address */
+    struct endpoint_addr addr; /* unset: the name has no address */
     const char *cause;
     unsigned status;  /* of its latest failure, or 0 */
     unsigned slow_ms; /* what its responses exceed, or 0 */
@@ -190,9 +190,8 @@ static bool is_in_use(const struct endpoint_node *node)
 static void examine_endpoint(const struct sick_endpoints *sick, const struct endpoint_node *node,
                              struct backend_symptoms *all)
 {
-    struct addr addrs[RESOLVER_ADDRS_MAX];
-    addrs[0] = node->addr;
-    size_t count = node->host != NULL ? node_name_addresses(node, addrs, ARRAY_LEN(addrs)) : 1;
+    struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
+    size_t count = node_addresses(node, addrs);
     struct symptom worst = {.node = node};
     for (size_t i = 0; i < count; i++) {
         struct proxy_verdict verdict;
@@ -237,7 +236,7 @@ static const char *describe(const struct sick_endpoints *sick, const struct symp
                             char out[FINDING_MESSAGE_MAX])
 {
     const struct endpoint_node *node = symptom->node;
-    char address[ADDR_TEXT_MAX];
+    char address[ENDPOINT_TEXT_MAX];
     if (symptom->cause != NULL) {
         bool is_name = node->host != NULL;
         char detail[64] = "";
@@ -248,8 +247,8 @@ static const char *describe(const struct sick_endpoints *sick, const struct symp
             (void)snprintf(detail, sizeof(detail), ", lately with status %u", symptom->status);
         }
         (void)snprintf(out, FINDING_MESSAGE_MAX, "%s%s%s%s",
-                       is_name ? addr_format(&symptom->addr, address) : "", is_name ? ": " : "",
-                       symptom->cause, detail);
+                       is_name ? endpoint_addr_format(&symptom->addr, address) : "",
+                       is_name ? ": " : "", symptom->cause, detail);
         return out;
     }
     struct routing_endpoint_view view = {0};
@@ -280,7 +279,7 @@ static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
     json_t *addresses = value_child(sick->found, pool->name);
     for (size_t i = 0; i < MIN(all->count, (size_t)LISTED_MAX); i++) {
         const struct symptom *symptom = &all->first[i];
-        char subject[OBJECT_ID_MAX + 1], address[ADDR_TEXT_MAX];
+        char subject[OBJECT_ID_MAX + 1], address[ENDPOINT_TEXT_MAX];
         const struct problem_finding finding = {
             .code = symptom->code,
             .kind = "Endpoint",
@@ -293,7 +292,8 @@ static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
         };
         findings_add(findings, &finding, "%s; Backend %s has %s", describe(sick, symptom, text),
                      name, all->has_server ? "other endpoints that work" : "no working endpoint");
-        (void)json_object_set_new(addresses, addr_format(&symptom->addr, address), json_true());
+        (void)json_object_set_new(addresses, endpoint_addr_format(&symptom->addr, address),
+                                  json_true());
     }
     if (is_summed) {
         const struct problem_finding finding = {

@@ -48,8 +48,8 @@ struct verdicts {
 /* A verdict and where it comes from. */
 struct finding {
     struct proxy_verdict verdict;
-    char node[NODE_TEXT_MAX];    /* "": it follows from the spec and the health alone */
-    char address[ADDR_TEXT_MAX]; /* "": it is not known which address of a name is meant */
+    char node[NODE_TEXT_MAX];        /* "": it follows from the spec and the health alone */
+    char address[ENDPOINT_TEXT_MAX]; /* "": it is not known which address of a name is meant */
     bool is_local;
 };
 
@@ -90,13 +90,13 @@ static bool is_worse(struct proxy_verdict verdict, struct proxy_verdict other)
 }
 
 struct outlier verdicts_outlier(const struct verdicts *verdicts, const struct pool *pool,
-                                const struct addr *addr)
+                                const struct endpoint_addr *addr)
 {
     return outliers_find(verdicts->outliers, pool->name, addr);
 }
 
 bool verdicts_local(const struct verdicts *verdicts, const struct pool *pool,
-                    const struct addr *addr, struct proxy_verdict *ret_verdict)
+                    const struct endpoint_addr *addr, struct proxy_verdict *ret_verdict)
 {
     if (!backend_verdict(pool->backend, addr, ret_verdict)) {
         return false;
@@ -110,7 +110,7 @@ bool verdicts_local(const struct verdicts *verdicts, const struct pool *pool,
 
 /* The worst verdict of this node on some addresses. False: it does not serve them. */
 static bool find_local(const struct verdicts *verdicts, const struct pool *pool,
-                       const struct addr *addrs, size_t count, struct finding *ret_finding)
+                       const struct endpoint_addr *addrs, size_t count, struct finding *ret_finding)
 {
     *ret_finding = (struct finding){0};
     for (size_t i = 0; pool->backend != NULL && i < count; i++) {
@@ -118,7 +118,7 @@ static bool find_local(const struct verdicts *verdicts, const struct pool *pool,
         if (verdicts_local(verdicts, pool, &addrs[i], &verdict) &&
             (!ret_finding->is_local || is_worse(verdict, ret_finding->verdict))) {
             *ret_finding = (struct finding){.verdict = verdict, .is_local = true};
-            (void)addr_format(&addrs[i], ret_finding->address);
+            (void)endpoint_addr_format(&addrs[i], ret_finding->address);
         }
     }
     if (ret_finding->is_local) {
@@ -130,7 +130,7 @@ static bool find_local(const struct verdicts *verdicts, const struct pool *pool,
 static bool find_local_of(const struct verdicts *verdicts, const struct endpoint_node *node,
                           struct finding *ret_finding)
 {
-    struct addr addrs[RESOLVER_ADDRS_MAX];
+    struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
     size_t count = node_offered_addresses(node, addrs);
     return find_local(verdicts, node->pool, addrs, count, ret_finding);
 }
@@ -300,7 +300,7 @@ bool verdicts_is_reported(const struct verdicts *verdicts, const char *id)
 }
 
 void verdicts_note_avoided(struct verdicts *verdicts, const struct pool *pool,
-                           const struct addr *addr)
+                           const struct endpoint_addr *addr)
 {
     outliers_note_avoided(&verdicts->outliers, pool->name, addr);
 }
@@ -416,8 +416,8 @@ void verdicts_fill_status(const struct verdicts *verdicts, const struct object *
     }
     struct finding finding = find(verdicts, node);
     status->verdict = to_message(&finding, node->host != NULL);
-    struct addr addrs[RESOLVER_ADDRS_MAX];
-    size_t count = node->host != NULL ? node_name_addresses(node, addrs, ARRAY_LEN(addrs)) : 0;
+    struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
+    size_t count = node->host != NULL ? node_addresses(node, addrs) : 0;
     for (size_t i = 0; i < MIN(count, status->n_addresses); i++) {
         if (find_local(verdicts, node->pool, &addrs[i], 1, &finding)) {
             status->addresses[i]->verdict = to_message(&finding, false);

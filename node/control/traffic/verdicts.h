@@ -7,6 +7,7 @@
 #ifndef SKEIN_NODE_CONTROL_TRAFFIC_VERDICTS_H
 #define SKEIN_NODE_CONTROL_TRAFFIC_VERDICTS_H
 
+#include "node/base/endpoint_addr.h"
 #include "node/control/traffic/outliers.h"
 #include "node/control/traffic/reports.h"
 #include "node/proxy/api/proxy_verdicts.h"
@@ -31,12 +32,12 @@ void verdicts_tick(struct verdicts *verdicts);
 
 /* This node's present verdict on an address of a pool that has a backend. False: there is none. */
 bool verdicts_local(const struct verdicts *verdicts, const struct pool *pool,
-                    const struct addr *addr, struct proxy_verdict *ret_verdict);
+                    const struct endpoint_addr *addr, struct proxy_verdict *ret_verdict);
 struct outlier verdicts_outlier(const struct verdicts *verdicts, const struct pool *pool,
-                                const struct addr *addr);
+                                const struct endpoint_addr *addr);
 /* As outliers_note_avoided. */
 void verdicts_note_avoided(struct verdicts *verdicts, const struct pool *pool,
-                           const struct addr *addr);
+                           const struct endpoint_addr *addr);
 /* Whether this node reports a lasting verdict on the endpoint. */
 bool verdicts_is_reported(const struct verdicts *verdicts, const char *id);
 

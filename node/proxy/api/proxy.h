@@ -14,6 +14,7 @@
 
 #include "node/base/addr.h"
 #include "node/base/buf.h"
+#include "node/base/endpoint_addr.h"
 #include "node/base/errors.h"
 #include "node/proxy/api/proxy_defaults.h"
 #include "node/proxy/api/proxy_listener.h"
@@ -140,7 +141,7 @@ enum { PROXY_TOKEN_BYTES = 12 };
 enum proxy_locality { LOCALITY_UNKNOWN = 0, LOCALITY_SAME_ZONE, LOCALITY_OTHER_ZONE };
 
 struct proxy_endpoint {
-    struct addr addr;
+    struct endpoint_addr addr;
     uint32_t weight; /* 0: only holders of its sticky cookie */
     bool draining;   /* the same; what it has completes */
     bool backup;     /* used only when no other endpoint can be */
@@ -222,16 +223,16 @@ MUST_CHECK int backend_set(struct proxy *proxy, struct backend *backend,
 
 /* What active checks found of an endpoint; kept over changes of the backend while the address
  * stays. An address that the backend does not have is ignored. */
-void backend_health(struct proxy *proxy, struct backend *backend, const struct addr *addr,
+void backend_health(struct proxy *proxy, struct backend *backend, const struct endpoint_addr *addr,
                     enum proxy_health health);
 
 /* When traffic of this node to an endpoint went well last: a response that is no 5xx, a TCP
  * connection. Monotonic; 0: never. */
 uint64_t backend_good_ms(const struct proxy *proxy, const struct backend *backend,
-                         const struct addr *addr);
+                         const struct endpoint_addr *addr);
 
 /* When a worker last failed to connect to an endpoint. Monotonic; 0: never. */
-uint64_t backend_connect_failed_ms(const struct backend *backend, const struct addr *addr);
+uint64_t backend_connect_failed_ms(const struct backend *backend, const struct endpoint_addr *addr);
 
 /* Addresses with a weight that do not drain, and how many of them are neither down nor ejected.
  * True: these are so few that all are asked (panicPercent). */
@@ -251,7 +252,7 @@ struct proxy_binding {
 /* By what a request is bound to an endpoint of this backend, and to which; as things stand now. */
 enum proxy_bound { PROXY_UNBOUND = 0, PROXY_BOUND_COOKIE, PROXY_BOUND_HASH, PROXY_BOUND_FIRST };
 enum proxy_bound backend_bound(const struct backend *backend, const struct proxy_binding *binding,
-                               struct addr *ret_addr);
+                               struct endpoint_addr *ret_addr);
 
 /* Replace all rules of a host; count 0 removes the host. host is canonical: lower-case, no port, no
  * trailing dot, "*.example.com" for one label, "**.example.com" for several, or "*". A passthrough

@@ -4,7 +4,7 @@
 #ifndef SKEIN_NODE_PROXY_API_PROXY_VERDICTS_H
 #define SKEIN_NODE_PROXY_API_PROXY_VERDICTS_H
 
-#include "node/base/addr.h"
+#include "node/base/endpoint_addr.h"
 
 struct backend;
 
@@ -39,7 +39,7 @@ struct proxy_verdict {
 };
 
 /* Returns false if the backend has no endpoint with this address. */
-bool backend_verdict(const struct backend *backend, const struct addr *addr,
+bool backend_verdict(const struct backend *backend, const struct endpoint_addr *addr,
                      struct proxy_verdict *ret_verdict);
 
 /* Whether any endpoint has a symptom, or a verdict from VERDICT_AVOIDED to VERDICT_PANIC. */
@@ -57,9 +57,10 @@ enum connect_fault {
 };
 
 /* A fault lasts until a connect succeeds, but at most a minute unless it is confirmed. */
-enum connect_fault backend_connect_fault(const struct backend *backend, const struct addr *addr);
+enum connect_fault backend_connect_fault(const struct backend *backend,
+                                         const struct endpoint_addr *addr);
 /* Makes the fault last, or ends it. Only verdict_report reads that. Returns whether it lasts. */
-bool backend_confirm_connect_fault(const struct backend *backend, const struct addr *addr,
+bool backend_confirm_connect_fault(const struct backend *backend, const struct endpoint_addr *addr,
                                    bool lasts);
 
 /* The value of the metric's label, such as "connect_failed". */

@@ -233,7 +233,7 @@ void shared_slots_update(const struct endpoint_set *old, const struct endpoint_s
     for (uint32_t i = 0; old->policy.shared_limit && i < old->count; i++) {
         struct endpoint *endpoint = old->entries[i].endpoint;
         struct shared_entry *entry = find_entry(slots, lease_of(endpoint)->key);
-        bool stays = set != NULL && set_find_addr(set, &endpoint->addr) != NULL;
+        bool stays = set != NULL && set_find_endpoint(set, endpoint) != NULL;
         if (entry != NULL && entry->endpoint == endpoint && !(stays && is_shared)) {
             detach(slots, entry, stays);
         }

@@ -116,7 +116,7 @@ static const struct endpoint *pick_owner(struct worker *worker, const struct qui
                               .hash = rng_next(&worker->io.rng),
                               .tried = tried};
     for (size_t i = 0; i < relay->owner_count; i++) {
-        const struct set_entry *entry = set_find_addr(set, &relay->owners[i]);
+        const struct set_entry *entry = set_find_addr(set, ENDPOINT_IP(relay->owners[i]));
         if (entry != NULL) {
             tried[ask.tried_count++] = entry->endpoint;
         }

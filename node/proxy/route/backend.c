@@ -113,7 +113,7 @@ static int compare_entries(const void *left, const void *right)
 {
     const struct set_entry *a = left;
     const struct set_entry *b = right;
-    return addr_compare(&a->endpoint->addr, &b->endpoint->addr);
+    return endpoint_compare(a->endpoint, b->endpoint);
 }
 
 /* One turn of a round: endpoint `idx` is due at `at`, turns in the order of their time. */
@@ -192,12 +192,26 @@ static void set_sort(struct endpoint_set *set)
 
 static int compare_to_addr(const void *key, const void *elem)
 {
-    const struct addr *addr = key;
     const struct set_entry *entry = elem;
-    return addr_compare(addr, &entry->endpoint->addr);
+    const struct endpoint_addr addr = endpoint_addr_of(entry->endpoint);
+    return endpoint_addr_compare(key, &addr);
 }
 
-const struct set_entry *set_find_addr(const struct endpoint_set *set, const struct addr *addr)
+static int compare_to_endpoint(const void *key, const void *elem)
+{
+    const struct set_entry *entry = elem;
+    return endpoint_compare(key, entry->endpoint);
+}
+
+const struct set_entry *set_find_endpoint(const struct endpoint_set *set,
+                                          const struct endpoint *endpoint)
+{
+    return bsearch(endpoint, set->by_addr != NULL ? set->by_addr : set->entries, set->count,
+                   sizeof(struct set_entry), compare_to_endpoint);
+}
+
+const struct set_entry *set_find_addr(const struct endpoint_set *set,
+                                      const struct endpoint_addr *addr)
 {
     return bsearch(addr, set->by_addr != NULL ? set->by_addr : set->entries, set->count,
                    sizeof(struct set_entry), compare_to_addr);
@@ -319,7 +333,7 @@ static void mark_changes(struct catalog *catalog, const struct endpoint_set *old
     }
     for (uint32_t i = 0; i < old->count; i++) {
         struct endpoint *endpoint = old->entries[i].endpoint;
-        if (set_find_addr(set, &endpoint->addr) == NULL) {
+        if (set_find_endpoint(set, endpoint) == NULL) {
             (void)atomic_fetch_or_explicit(&endpoint->flags, ENDPOINT_REMOVED,
                                            memory_order_relaxed);
             catalog_endpoint_gone(catalog, endpoint);
@@ -332,7 +346,7 @@ static int compare_given(const void *left, const void *right)
 {
     const struct proxy_endpoint *a = *(const struct proxy_endpoint *const *)left;
     const struct proxy_endpoint *b = *(const struct proxy_endpoint *const *)right;
-    int order = addr_compare(&a->addr, &b->addr);
+    int order = endpoint_addr_compare(&a->addr, &b->addr);
     if (order != 0) {
         return order;
     }
@@ -351,7 +365,8 @@ static bool *mark_repeated(const struct proxy_endpoint *endpoints, size_t count)
         qsort(sorted, count, sizeof(*sorted), compare_given);
     }
     for (size_t i = 1; i < count; i++) {
-        repeated[sorted[i] - endpoints] = addr_compare(&sorted[i]->addr, &sorted[i - 1]->addr) == 0;
+        repeated[sorted[i] - endpoints] =
+            endpoint_addr_compare(&sorted[i]->addr, &sorted[i - 1]->addr) == 0;
     }
     mem_free(sorted);
     return repeated;
@@ -484,7 +499,7 @@ static void mark_additions(struct endpoint_set *set, const struct endpoint_set *
     set->extended_in = old->extended_in;
     for (uint32_t i = 0; i < set->count; i++) {
         const struct set_entry *entry = &set->entries[i];
-        const struct set_entry *was = set_find_addr(old, &entry->endpoint->addr);
+        const struct set_entry *was = set_find_endpoint(old, entry->endpoint);
         if (was == NULL || (!was->usable && (entry->usable || (entry->standby && !was->standby)))) {
             atomic_store(&entry->endpoint->added_in, generation);
             set->extended_in = generation;

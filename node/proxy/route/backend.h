@@ -165,7 +165,11 @@ struct endpoint_set *set_subset(const struct endpoint_set *set, const struct set
 void set_subset_free(struct endpoint_set *subset);
 
 /* O(log endpoints). NULL: the set has no such address. */
-const struct set_entry *set_find_addr(const struct endpoint_set *set, const struct addr *addr);
+const struct set_entry *set_find_addr(const struct endpoint_set *set,
+                                      const struct endpoint_addr *addr);
+/* The entry with the address of this endpoint, which may be of another set. */
+const struct set_entry *set_find_endpoint(const struct endpoint_set *set,
+                                          const struct endpoint *endpoint);
 
 /* The usable entry whose part of the total weight holds this point. O(log endpoints). */
 const struct set_entry *set_entry_at(const struct endpoint_set *set, uint32_t point);
@@ -188,8 +192,8 @@ uint32_t backend_check_flags(struct backend *backend, struct endpoint *endpoint,
 bool backend_awaits_trial(const struct backend *backend, struct endpoint *endpoint,
                           uint64_t now_ms);
 /* Control thread. */
-void backend_set_health(struct backend *backend, const struct addr *addr, enum proxy_health health,
-                        uint64_t now_ms);
+void backend_set_health(struct backend *backend, const struct endpoint_addr *addr,
+                        enum proxy_health health, uint64_t now_ms);
 /* Find `panic` anew: after the set or a flag changed. */
 void backend_recount(struct backend *backend);
 /* So few are available that all are used. */

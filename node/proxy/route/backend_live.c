@@ -262,8 +262,8 @@ uint32_t backend_check_flags(struct backend *backend, struct endpoint *endpoint,
 
 /* ---- active checks ---- */
 
-void backend_set_health(struct backend *backend, const struct addr *addr, enum proxy_health health,
-                        uint64_t now_ms)
+void backend_set_health(struct backend *backend, const struct endpoint_addr *addr,
+                        enum proxy_health health, uint64_t now_ms)
 {
     const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
     bool down = health == PROXY_HEALTH_DOWN || health == PROXY_HEALTH_PENDING;
@@ -299,14 +299,14 @@ void backend_set_health(struct backend *backend, const struct addr *addr, enum p
 }
 
 uint64_t backend_good_ms(const struct proxy *proxy, const struct backend *backend,
-                         const struct addr *addr)
+                         const struct endpoint_addr *addr)
 {
     (void)proxy;
     const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
     return entry != NULL ? endpoint_good_ms(entry->endpoint) : 0;
 }
 
-uint64_t backend_connect_failed_ms(const struct backend *backend, const struct addr *addr)
+uint64_t backend_connect_failed_ms(const struct backend *backend, const struct endpoint_addr *addr)
 {
     const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
     return entry != NULL ? endpoint_connect_failed_ms(entry->endpoint) : 0;

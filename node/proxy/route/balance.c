@@ -190,7 +190,7 @@ const struct set_entry *balance_first(const struct endpoint_set *set, const stru
         const struct set_entry *entry = &set->entries[i];
         bool better = best == NULL || entry->weight > best->weight ||
                       (entry->weight == best->weight &&
-                       addr_compare(&entry->endpoint->addr, &best->endpoint->addr) < 0);
+                       endpoint_compare(entry->endpoint, best->endpoint) < 0);
         bool keeps_turn = set->policy.backup_only_when_down &&
                           !verdict_has(verdict_of(set, entry->endpoint, ask->now_ms),
                                        VERDICT_BIT(DOWN) | VERDICT_BIT(DRAINING));
@@ -266,8 +266,7 @@ bool balance_can_hold(const struct endpoint_set *set, struct endpoint *endpoint,
         set->backend->available != 0 && !outcomes_show_service(endpoint, ask->now_ms)) {
         return false;
     }
-    const struct set_entry *entry =
-        set->backups != NULL ? set_find_addr(set, &endpoint->addr) : NULL;
+    const struct set_entry *entry = set->backups != NULL ? set_find_endpoint(set, endpoint) : NULL;
     return (is_available(set, endpoint, ask) || is_awaited(set, endpoint, ask)) &&
            (entry == NULL || !entry->standby || needs_backups(set, ask));
 }

@@ -159,7 +159,7 @@ const struct set_entry *balance_across_zones(const struct endpoint_set *set,
     if (entry == NULL || !set->counts_debt || !is_failing(entry->endpoint)) {
         return entry;
     }
-    entry = set_find_addr(set, &entry->endpoint->addr); /* it was an entry of its zone's set */
+    entry = set_find_endpoint(set, entry->endpoint); /* it was an entry of its zone's set */
     return challenge(set, ask, (struct contender){entry, ENDPOINT_SHARE_FULL});
 }
 

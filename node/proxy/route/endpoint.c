@@ -10,8 +10,13 @@
 #include "node/proxy/limits/shared_slots.h"
 
 /* Family, address and port; scopes are of one machine. IPv6 counts whole. */
-static uint64_t identity_of(const struct addr *addr)
+static uint64_t identity_of(const struct endpoint_addr *endpoint)
 {
+    const uint64_t key[] = {UINT64_C(0x736b65696e), UINT64_C(0x656e64706f696e74)};
+    if (endpoint->socket != NULL) {
+        return hash_sip64(key[0], key[1], endpoint->socket, strlen(endpoint->socket));
+    }
+    const struct addr *addr = &endpoint->ip;
     uint8_t bytes[1 + 16 + 2] = {addr->sa.sa_family == AF_INET6 ? 6 : 4};
     if (addr->sa.sa_family == AF_INET6) {
         memcpy(bytes + 1, &addr->in6.sin6_addr, 16);
@@ -19,17 +24,21 @@ static uint64_t identity_of(const struct addr *addr)
         memcpy(bytes + 1, &addr->in4.sin_addr, 4);
     }
     put_be16(bytes + 17, addr_port(addr));
-    return hash_sip64(UINT64_C(0x736b65696e), UINT64_C(0x656e64706f696e74), bytes, sizeof(bytes));
+    return hash_sip64(key[0], key[1], bytes, sizeof(bytes));
 }
 
-struct endpoint *endpoint_new(const struct addr *addr, size_t slot_count)
+struct endpoint *endpoint_new(const struct endpoint_addr *addr, size_t slot_count)
 {
-    char text[ADDR_TEXT_MAX];
-    size_t text_size = strlen(addr_format(addr, text)) + 1;
+    char text[ENDPOINT_TEXT_MAX];
+    size_t text_size = strlen(endpoint_addr_format(addr, text)) + 1;
+    size_t grant_size = addr->socket != NULL ? strlen(addr->grant) + 1 : 0;
     size_t size = offsetof(struct endpoint, slots) + slot_count * sizeof(void *);
-    struct endpoint *endpoint = mem_lines(size + text_size);
-    endpoint->addr = *addr;
+    struct endpoint *endpoint = mem_lines(size + text_size + grant_size);
+    endpoint->addr = addr->ip;
     memcpy((char *)endpoint + size, text, text_size);
+    if (grant_size != 0) {
+        memcpy((char *)endpoint + size + text_size, addr->grant, grant_size);
+    }
     endpoint->identity = identity_of(addr);
     refcnt_init(&endpoint->refs);
     endpoint->slot_count = (uint32_t)slot_count;

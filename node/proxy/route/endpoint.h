@@ -110,7 +110,7 @@ struct endpoint {
     _Atomic uint32_t offered;               /* free slots for which a waiter has been called */
     _Atomic(struct endpoint_lease *) lease; /* NULL unless its limit is or was shared */
 
-    _Alignas(CACHE_LINE) struct addr addr;
+    _Alignas(CACHE_LINE) struct addr addr; /* unset for a Unix socket; see endpoint_addr_of */
     uint32_t slot_count;
     struct endpoint_faults faults;
     _Atomic uint64_t connect_failures;
@@ -139,8 +139,30 @@ static inline const char *endpoint_text(const struct endpoint *endpoint)
            endpoint->slot_count * sizeof(void *);
 }
 
+static inline bool endpoint_is_socket(const struct endpoint *endpoint)
+{
+    return endpoint->addr.sa.sa_family == AF_UNSPEC;
+}
+
+/* The texts are the endpoint's. A socket's grant follows its text. */
+static inline struct endpoint_addr endpoint_addr_of(const struct endpoint *endpoint)
+{
+    if (LIKELY(!endpoint_is_socket(endpoint))) {
+        return (struct endpoint_addr){.ip = endpoint->addr};
+    }
+    const char *text = endpoint_text(endpoint);
+    return (struct endpoint_addr){.socket = text, .grant = text + strlen(text) + 1};
+}
+
+/* The order of endpoint_addr_compare. */
+static inline int endpoint_compare(const struct endpoint *a, const struct endpoint *b)
+{
+    int order = addr_compare(&a->addr, &b->addr);
+    return order == 0 && endpoint_is_socket(a) ? strcmp(endpoint_text(a), endpoint_text(b)) : order;
+}
+
 /* One reference, the caller's. */
-struct endpoint *endpoint_new(const struct addr *addr, size_t slot_count);
+struct endpoint *endpoint_new(const struct endpoint_addr *addr, size_t slot_count);
 void endpoint_ref(struct endpoint *endpoint);
 /* Any thread: what it owns besides memory is gone by then. */
 void endpoint_unref(struct endpoint *endpoint);

@@ -198,13 +198,14 @@ static enum connect_fault connect_fault_of(const struct endpoint *endpoint, uint
                : CONNECT_FAULT_NONE;
 }
 
-enum connect_fault backend_connect_fault(const struct backend *backend, const struct addr *addr)
+enum connect_fault backend_connect_fault(const struct backend *backend,
+                                         const struct endpoint_addr *addr)
 {
     const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
     return entry != NULL ? connect_fault_of(entry->endpoint, time_mono_ms()) : CONNECT_FAULT_NONE;
 }
 
-bool backend_confirm_connect_fault(const struct backend *backend, const struct addr *addr,
+bool backend_confirm_connect_fault(const struct backend *backend, const struct endpoint_addr *addr,
                                    bool lasts)
 {
     const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
@@ -252,7 +253,7 @@ struct proxy_verdict verdict_report(const struct endpoint_set *set, const struct
     return verdict;
 }
 
-bool backend_verdict(const struct backend *backend, const struct addr *addr,
+bool backend_verdict(const struct backend *backend, const struct endpoint_addr *addr,
                      struct proxy_verdict *ret_verdict)
 {
     const struct endpoint_set *set = backend_endpoints(backend);

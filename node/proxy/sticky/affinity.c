@@ -321,7 +321,7 @@ void affinity_key(struct exchange *exchange, const struct exchange_request *requ
 /* ---- the same, asked by people ---- */
 
 enum proxy_bound backend_bound(const struct backend *backend, const struct proxy_binding *binding,
-                               struct addr *ret_addr)
+                               struct endpoint_addr *ret_addr)
 {
     const struct endpoint_set *set = backend_endpoints(backend);
     const struct exchange_request request = {
@@ -336,7 +336,7 @@ enum proxy_bound backend_bound(const struct backend *backend, const struct proxy
         struct endpoint *endpoint =
             text.at != NULL && token_parse(text, token) ? set_find_token(set, token) : NULL;
         if (endpoint != NULL && balance_can_hold(set, endpoint, &ask)) {
-            *ret_addr = endpoint->addr;
+            *ret_addr = endpoint_addr_of(endpoint);
             return PROXY_BOUND_COOKIE;
         }
     }
@@ -344,7 +344,7 @@ enum proxy_bound backend_bound(const struct backend *backend, const struct proxy
     const struct endpoint *first =
         set->policy.balance == BALANCE_FIRST ? balance_pick(set, &ask, &full) : NULL;
     if (first != NULL) {
-        *ret_addr = first->addr;
+        *ret_addr = endpoint_addr_of(first);
         return PROXY_BOUND_FIRST;
     }
     if (set->policy.balance != BALANCE_HASH) {
@@ -363,6 +363,6 @@ enum proxy_bound backend_bound(const struct backend *backend, const struct proxy
     if (entry == NULL) {
         return PROXY_UNBOUND;
     }
-    *ret_addr = entry->endpoint->addr;
+    *ret_addr = endpoint_addr_of(entry->endpoint);
     return PROXY_BOUND_HASH;
 }

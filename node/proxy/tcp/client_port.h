@@ -23,8 +23,8 @@ static inline uint16_t backend_port_for(struct backend *backend, const struct en
         return addr_port(&endpoint->addr);
     }
     /* The address policy has approved these ports only for the endpoints of the same set. */
-    bool is_permitted = port_span_has(set->policy.client_ports, local) &&
-                        set_find_addr(set, &endpoint->addr) != NULL;
+    bool is_permitted =
+        port_span_has(set->policy.client_ports, local) && set_find_endpoint(set, endpoint) != NULL;
     return is_permitted ? local : 0;
 }
 

@@ -163,7 +163,8 @@ static void on_adopt_mail(struct worker *worker, const void *arg)
                                 : udp_rule_at(worker->proxy, &from->local);
     struct backend *backend = rule != NULL ? find_target(rule, from->backend) : NULL;
     const struct set_entry *entry =
-        backend != NULL ? set_find_addr(backend_endpoints(backend), &from->endpoint) : NULL;
+        backend != NULL ? set_find_addr(backend_endpoints(backend), ENDPOINT_IP(from->endpoint))
+                        : NULL;
     if (entry == NULL || worker->stopping) {
         (void)close(from->fd);
         return;

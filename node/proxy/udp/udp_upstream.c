@@ -55,7 +55,8 @@ static bool is_in_force(const struct udp_flow *flow, const struct backend *backe
                         uint64_t value)
 {
     return ((value ^ record.renewed) & ~TIME_MASK) == 0 &&
-           backend_good_ms(flow->worker->proxy, backend, &endpoint->addr) < (value & TIME_MASK);
+           backend_good_ms(flow->worker->proxy, backend, ENDPOINT_IP(endpoint->addr)) <
+               (value & TIME_MASK);
 }
 
 /* Returns whether the record was in force before. Of concurrent callers, only one gets false. */
@@ -435,7 +436,7 @@ void udp_upstream_check(struct udp_flow *flow)
     if (config->has_responses && flow->pending != 0 && flow->waiting_ms != 0 && !flow->is_silent &&
         worker_now(flow->worker) - flow->waiting_ms >=
             MIN(config->idle_ms, (uint32_t)UDP_CHECK_MS) &&
-        backend_good_ms(flow->worker->proxy, flow->backend, &flow->endpoint->addr) <=
+        backend_good_ms(flow->worker->proxy, flow->backend, ENDPOINT_IP(flow->endpoint->addr)) <=
             flow->waiting_ms) {
         flow->is_silent = true;
         /* Nothing is held that could be sent again. */

@@ -214,7 +214,7 @@ static struct look *look_begin(struct world *world, const struct check_spec *spe
     struct look *look = NULL;
     const struct look_ask ask = {.loop = &world->loop,
                                  .spec = spec,
-                                 .addr = &world->addr,
+                                 .addr = ENDPOINT_IP(world->addr),
                                  .host = "origin.test:443",
                                  .tls = world->lib,
                                  .done = on_done,

@@ -156,7 +156,7 @@ static void watch(struct world *world, struct check_spec *spec)
 {
     world->spec = spec;
     world->subject.target =
-        prober_add(world->prober, &world->origin.addr, NULL, spec, &world->subject);
+        prober_add(world->prober, ENDPOINT_IP(world->origin.addr), NULL, spec, &world->subject);
 }
 
 static bool has_voted(void *arg)
@@ -262,7 +262,8 @@ static void test_port_override(void **state)
     assert_int_equal(check_spec_new(&config, &world->spec), RC_OK);
     struct addr other;
     assert_int_equal(addr_parse("127.0.0.1:1", &other, NULL), RC_OK);
-    world->subject.target = prober_add(world->prober, &other, NULL, world->spec, &world->subject);
+    world->subject.target =
+        prober_add(world->prober, ENDPOINT_IP(other), NULL, world->spec, &world->subject);
     run_until(world, has_voted);
     assert_int_equal(world->subject.vote, CHECK_UP);
 }
@@ -271,8 +272,8 @@ static void test_host_of_a_name(void **state)
 {
     struct world *world = *state;
     world->spec = spec_new(CHECK_HTTP, NEVER_MS, NEVER_MS);
-    world->subject.target = prober_add(world->prober, &world->origin.addr, "web.example:8080",
-                                       world->spec, &world->subject);
+    world->subject.target = prober_add(world->prober, ENDPOINT_IP(world->origin.addr),
+                                       "web.example:8080", world->spec, &world->subject);
     run_until(world, has_voted);
     assert_non_null(strstr(world->origin.request, "\r\nHost: web.example:8080\r\n"));
 }
@@ -381,7 +382,7 @@ static void test_many_are_bounded(void **state)
     for (size_t i = 0; i < MANY; i++) {
         const struct addr *addr = i % 2 == 0 ? &world->origin.addr : &silent.addr;
         crowd->subjects[i].target =
-            prober_add(world->prober, addr, NULL, spec, &crowd->subjects[i]);
+            prober_add(world->prober, ENDPOINT_IP(*addr), NULL, spec, &crowd->subjects[i]);
     }
     assert_true(loop_run_until(&world->loop, all_have_voted, crowd, 50000));
     assert_in_range(crowd->most_in_flight, 1, PROBER_IN_FLIGHT_MAX);
@@ -425,7 +426,7 @@ static void test_cancel(void **state)
     struct look *look = NULL;
     const struct look_ask ask = {.loop = &world->loop,
                                  .spec = world->spec,
-                                 .addr = &world->origin.addr,
+                                 .addr = ENDPOINT_IP(world->origin.addr),
                                  .host = "x",
                                  .done = on_never};
     assert_int_equal(look_start(&ask, &look, why), LOOK_PENDING);

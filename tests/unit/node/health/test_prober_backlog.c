@@ -40,7 +40,7 @@ static void the_loop_turns_between_slow_probes(void **state UNUSED)
     struct prober *prober = prober_new(&loop, &ops);
     struct prober_target *targets[TARGETS];
     for (size_t i = 0; i < TARGETS; i++) {
-        targets[i] = prober_add(prober, &addr, NULL, spec, NULL);
+        targets[i] = prober_add(prober, ENDPOINT_IP(addr), NULL, spec, NULL);
     }
     while (connects < TARGETS) {
         unsigned before = connects;

@@ -154,7 +154,7 @@ static void endpoints(const struct addr *addrs, size_t count)
     struct proxy_endpoint from[4] = {0};
     struct err_info err;
     for (size_t i = 0; i < count; i++) {
-        from[i] = (struct proxy_endpoint){.addr = addrs[i], .weight = 1};
+        from[i] = (struct proxy_endpoint){.addr.ip = addrs[i], .weight = 1};
     }
     assert_int_equal(
         backend_set(proxy, backend,

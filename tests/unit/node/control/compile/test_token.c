@@ -10,7 +10,7 @@ static struct proxy_endpoint made(const struct token_keys *keys, const char *bac
                                   const char *addr)
 {
     struct proxy_endpoint endpoint = {.weight = 1};
-    assert_int_equal(addr_parse(addr, &endpoint.addr, NULL), RC_OK);
+    assert_int_equal(addr_parse(addr, &endpoint.addr.ip, NULL), RC_OK);
     token_make(keys, backend, &endpoint);
     return endpoint;
 }

@@ -170,7 +170,7 @@ int backend_set(struct proxy *proxy UNUSED, struct backend *backend,
 }
 
 void backend_health(struct proxy *proxy UNUSED, struct backend *backend,
-                    const struct addr *addr UNUSED, enum proxy_health health)
+                    const struct endpoint_addr *addr UNUSED, enum proxy_health health)
 {
     assert_true(backend->live);
     backend->healths[health]++;
@@ -186,13 +186,13 @@ void proxy_take_failures(struct proxy *proxy UNUSED,
 }
 
 uint64_t backend_good_ms(const struct proxy *proxy UNUSED, const struct backend *backend UNUSED,
-                         const struct addr *addr UNUSED)
+                         const struct endpoint_addr *addr UNUSED)
 {
     return 0;
 }
 
 uint64_t backend_connect_failed_ms(const struct backend *backend UNUSED,
-                                   const struct addr *addr UNUSED)
+                                   const struct endpoint_addr *addr UNUSED)
 {
     return 0;
 }
@@ -211,10 +211,11 @@ bool backend_availability(const struct backend *backend UNUSED, uint32_t *ret_us
 }
 
 enum proxy_bound backend_bound(const struct backend *backend UNUSED,
-                               const struct proxy_binding *binding, struct addr *ret_addr)
+                               const struct proxy_binding *binding, struct endpoint_addr *ret_addr)
 {
     assert_non_null(binding->bytes);
-    assert_int_equal(addr_parse("10.0.0.1:80", ret_addr, NULL), RC_OK);
+    *ret_addr = (struct endpoint_addr){0};
+    assert_int_equal(addr_parse("10.0.0.1:80", &ret_addr->ip, NULL), RC_OK);
     return fake.bound;
 }
 

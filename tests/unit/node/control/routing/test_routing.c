@@ -590,8 +590,8 @@ static void test_names_are_expanded(void **state)
     routing_attach(world->routing, fake_proxy());
     await_endpoints(&observed, 3);
     char text[ADDR_TEXT_MAX];
-    assert_string_equal(addr_format(&fake.backends[0].first.addr, text), "10.0.0.2:8080");
-    assert_string_equal(addr_format(&fake.backends[0].last.addr, text), "10.0.0.2:8080");
+    assert_string_equal(addr_format(&fake.backends[0].first.addr.ip, text), "10.0.0.2:8080");
+    assert_string_equal(addr_format(&fake.backends[0].last.addr.ip, text), "10.0.0.2:8080");
     await_health(&observed, "shop/b1/two.test:80", SKEIN__ENDPOINT_STATUS__HEALTH__Down);
     assert_false(routing_is_resolving(world->routing));
     const Skein__EndpointStatus *status = endpoint_status_of(world, "shop/b1/two.test:80");

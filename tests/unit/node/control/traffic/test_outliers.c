@@ -37,7 +37,7 @@ static bool after(int seconds, size_t first, size_t others)
     struct addr addr;
     struct err_info err;
     assert_int_equal(addr_parse("10.0.0.0:80", &addr, &err), RC_OK);
-    return outliers_find(table, "shop/app", &addr).symptom == SYMPTOM_SLOW;
+    return outliers_find(table, "shop/app", ENDPOINT_IP(addr)).symptom == SYMPTOM_SLOW;
 }
 
 static void an_endpoint_is_slow_only_beside_faster_ones(void **state UNUSED)
@@ -81,9 +81,9 @@ static struct outlier first_outlier(bool is_avoided)
     struct err_info err;
     assert_int_equal(addr_parse("10.0.0.0:80", &addr, &err), RC_OK);
     if (is_avoided) {
-        outliers_note_avoided(&table, "shop/app", &addr);
+        outliers_note_avoided(&table, "shop/app", ENDPOINT_IP(addr));
     }
-    return outliers_find(table, "shop/app", &addr);
+    return outliers_find(table, "shop/app", ENDPOINT_IP(addr));
 }
 
 static void only_diverted_requests_that_succeed_prove_the_fault(void **state UNUSED)

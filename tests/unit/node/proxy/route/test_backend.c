@@ -43,8 +43,8 @@ static void configure(const char *text)
         char *end;
         unsigned long port = strtoul(text, &end, 10);
         from[count] = (struct proxy_endpoint){.weight = 1};
-        assert_int_equal(addr_parse("127.0.0.1:1", &from[count].addr, NULL), RC_OK);
-        addr_set_port(&from[count].addr, (uint16_t)port);
+        assert_int_equal(addr_parse("127.0.0.1:1", &from[count].addr.ip, NULL), RC_OK);
+        addr_set_port(&from[count].addr.ip, (uint16_t)port);
         from[count].draining = *end == '!';
         if (*end == '*') {
             from[count].weight = (uint32_t)strtoul(end + 1, &end, 10);

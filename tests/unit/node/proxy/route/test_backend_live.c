@@ -40,8 +40,8 @@ static void configure(uint16_t count)
     struct proxy_endpoint from[16] = {0};
     for (uint16_t i = 0; i < count; i++) {
         from[i] = (struct proxy_endpoint){.weight = 1};
-        assert_int_equal(addr_parse("[2001:db8::1]:1", &from[i].addr, NULL), RC_OK);
-        addr_set_port(&from[i].addr, (uint16_t)(i + 1));
+        assert_int_equal(addr_parse("[2001:db8::1]:1", &from[i].addr.ip, NULL), RC_OK);
+        addr_set_port(&from[i].addr.ip, (uint16_t)(i + 1));
     }
     struct err_info err;
     assert_int_equal(backend_replace(backend, &policy, from, count, &err), RC_OK);
@@ -169,7 +169,7 @@ static void test_some_always_stay(void **state)
     policy.passive.max_ejected_percent = 100;
     configure(3);
     assert_int_equal(fail_out(1, NOW_MS), 3);
-    backend_set_health(backend, &entry(2)->addr, PROXY_HEALTH_DOWN, NOW_MS);
+    backend_set_health(backend, ENDPOINT_IP(entry(2)->addr), PROXY_HEALTH_DOWN, NOW_MS);
     assert_int_equal(fail_out(0, NOW_MS), 0); /* the last one that is up */
     policy.passive.failures = 0;
     configure(2);
@@ -183,16 +183,16 @@ static void test_panic_follows_events(void **state)
     uint32_t usable = 0;
     uint32_t available = 0;
     assert_int_equal(fail_out(0, NOW_MS), 3);
-    backend_set_health(backend, &entry(1)->addr, PROXY_HEALTH_DOWN, NOW_MS);
+    backend_set_health(backend, ENDPOINT_IP(entry(1)->addr), PROXY_HEALTH_DOWN, NOW_MS);
     assert_false(backend_panics(backend));
-    backend_set_health(backend, &entry(2)->addr, PROXY_HEALTH_DOWN, NOW_MS);
+    backend_set_health(backend, ENDPOINT_IP(entry(2)->addr), PROXY_HEALTH_DOWN, NOW_MS);
     assert_true(backend_availability(backend, &usable, &available));
     assert_int_equal(usable, 4);
     assert_int_equal(available, 1);
     assert_false(is_ejected(0, NOW_MS + EJECT_MS)); /* back by itself */
     assert_false(backend_panics(backend));
     /* State stays with what stays; a set without those that are down does not panic. */
-    backend_set_health(backend, &entry(0)->addr, PROXY_HEALTH_DOWN, NOW_MS);
+    backend_set_health(backend, ENDPOINT_IP(entry(0)->addr), PROXY_HEALTH_DOWN, NOW_MS);
     assert_true(backend_panics(backend));
     configure(5);
     assert_int_equal(endpoint_flags(entry(1)) & ENDPOINT_DOWN, ENDPOINT_DOWN);
@@ -209,8 +209,8 @@ static void test_tokens_find_their_endpoints(void **state)
     struct proxy_endpoint from[3] = {{.weight = 1}, {.weight = 0}, {.weight = 1, .draining = true}};
     uint8_t token[PROXY_TOKEN_BYTES];
     for (int i = 0; i < 3; i++) {
-        assert_int_equal(addr_parse("10.0.0.1:1", &from[i].addr, NULL), RC_OK);
-        addr_set_port(&from[i].addr, (uint16_t)(i + 1));
+        assert_int_equal(addr_parse("10.0.0.1:1", &from[i].addr.ip, NULL), RC_OK);
+        addr_set_port(&from[i].addr.ip, (uint16_t)(i + 1));
         memset(from[i].token, 'a' + i, PROXY_TOKEN_BYTES);
         memset(from[i].old_token, 'x' + i, PROXY_TOKEN_BYTES);
     }
@@ -221,7 +221,7 @@ static void test_tokens_find_their_endpoints(void **state)
     for (int i = 0; i < 3; i++) {
         const struct endpoint *found = set_find_token(set, from[i].token);
         assert_non_null(found);
-        assert_int_equal(addr_compare(&found->addr, &from[i].addr), 0);
+        assert_int_equal(addr_compare(&found->addr, &from[i].addr.ip), 0);
         endpoint_token(found, token);
         assert_memory_equal(token, from[i].token, sizeof(token));
     }
@@ -239,7 +239,7 @@ static void a_verdict_during_a_transaction_is_kept(void **state UNUSED)
     configure(2);
     catalog.in_transaction = true;
     configure(3);
-    backend_set_health(backend, &added, PROXY_HEALTH_DOWN, NOW_MS);
+    backend_set_health(backend, ENDPOINT_IP(added), PROXY_HEALTH_DOWN, NOW_MS);
     backends_publish(&catalog);
     backends_retire(&catalog);
     assert_int_equal(backend->available, 2);

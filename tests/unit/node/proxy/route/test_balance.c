@@ -46,7 +46,7 @@ static void configure(enum balance balance, const uint32_t *weights, size_t coun
     for (size_t i = 0; i < count; i++) {
         char text[32];
         (void)snprintf(text, sizeof(text), "10.0.%zu.%zu:80", i / 250, i % 250 + 1);
-        assert_int_equal(addr_parse(text, &from[i].addr, NULL), RC_OK);
+        assert_int_equal(addr_parse(text, &from[i].addr.ip, NULL), RC_OK);
         from[i].weight = weights[i];
     }
     struct err_info err;
@@ -413,7 +413,8 @@ static void test_down_ones_get_nothing_until_panic(void **state)
         configure(policies[p], weights, 0);
         configure(policies[p], weights, 4);
         for (size_t down = 1; down <= 4; down++) {
-            backend_set_health(backend, &entry(down - 1)->addr, PROXY_HEALTH_DOWN, NOW_MS);
+            backend_set_health(backend, ENDPOINT_IP(entry(down - 1)->addr), PROXY_HEALTH_DOWN,
+                               NOW_MS);
             bool seen[4] = {false};
             for (uint64_t i = 0; i < 400; i++) {
                 key = hash_mix64(i + 1);
@@ -424,14 +425,14 @@ static void test_down_ones_get_nothing_until_panic(void **state)
                 assert_int_equal(seen[i], i >= down || down > 2);
             }
         }
-        backend_set_health(backend, &entry(0)->addr, PROXY_HEALTH_UP, NOW_MS);
-        backend_set_health(backend, &entry(1)->addr, PROXY_HEALTH_UNKNOWN, NOW_MS);
+        backend_set_health(backend, ENDPOINT_IP(entry(0)->addr), PROXY_HEALTH_UP, NOW_MS);
+        backend_set_health(backend, ENDPOINT_IP(entry(1)->addr), PROXY_HEALTH_UNKNOWN, NOW_MS);
         assert_false(backend_panics(backend));
     }
     policy.panic_percent = 0;
     configure(BALANCE_RANDOM, weights, 2);
-    backend_set_health(backend, &entry(0)->addr, PROXY_HEALTH_DOWN, NOW_MS);
-    backend_set_health(backend, &entry(1)->addr, PROXY_HEALTH_DOWN, NOW_MS);
+    backend_set_health(backend, ENDPOINT_IP(entry(0)->addr), PROXY_HEALTH_DOWN, NOW_MS);
+    backend_set_health(backend, ENDPOINT_IP(entry(1)->addr), PROXY_HEALTH_DOWN, NOW_MS);
     assert_null(pick(NULL, 0)); /* all are down, and nobody asked for guesses */
     assert_false(full);
 }
@@ -445,9 +446,9 @@ static void test_holders_reach_what_gets_nothing_new(void **state)
     struct endpoint *held = entry(1);
     struct balance_ask ask = {.rng = &rng, .turn = &turn, .now_ms = NOW_MS};
     assert_true(balance_can_hold(backend_endpoints(backend), held, &ask));
-    backend_set_health(backend, &held->addr, PROXY_HEALTH_DOWN, NOW_MS);
+    backend_set_health(backend, ENDPOINT_IP(held->addr), PROXY_HEALTH_DOWN, NOW_MS);
     assert_false(balance_can_hold(backend_endpoints(backend), held, &ask));
-    backend_set_health(backend, &held->addr, PROXY_HEALTH_UP, NOW_MS);
+    backend_set_health(backend, ENDPOINT_IP(held->addr), PROXY_HEALTH_UP, NOW_MS);
     assert_true(balance_can_hold(backend_endpoints(backend), held, &ask));
     ask.tried = &held;
     ask.tried_count = 1;

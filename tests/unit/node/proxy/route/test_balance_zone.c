@@ -47,8 +47,8 @@ static void configure(const char *zones)
     given_count = strlen(zones);
     for (size_t i = 0; i < given_count; i++) {
         given[i] = (struct proxy_endpoint){.weight = 1, .zone = (uint64_t)(zones[i] - '0')};
-        assert_int_equal(addr_parse("10.0.0.1:80", &given[i].addr, NULL), RC_OK);
-        addr_set_port(&given[i].addr, (uint16_t)(i + 1));
+        assert_int_equal(addr_parse("10.0.0.1:80", &given[i].addr.ip, NULL), RC_OK);
+        addr_set_port(&given[i].addr.ip, (uint16_t)(i + 1));
     }
     publish();
 }

@@ -240,7 +240,7 @@ static void test_endpoints_beyond_the_budget_are_left_out(void **state)
     for (size_t i = 0; i < ARRAY_LEN(endpoints); i++) {
         char text[32];
         (void)snprintf(text, sizeof(text), "10.0.0.%zu:80", i + 1);
-        assert_int_equal(addr_parse(text, &endpoints[i].addr, &err), RC_OK);
+        assert_int_equal(addr_parse(text, &endpoints[i].addr.ip, &err), RC_OK);
         endpoints[i].weight = 1;
     }
     const struct proxy_backend policy = {0};
@@ -268,7 +268,7 @@ static struct backend *backend_of(const char *name, size_t endpoint_count)
     for (size_t i = 0; i < endpoint_count; i++) {
         char text[32];
         (void)snprintf(text, sizeof(text), "10.0.0.%zu:80", i + 1);
-        assert_int_equal(addr_parse(text, &endpoints[i].addr, &err), RC_OK);
+        assert_int_equal(addr_parse(text, &endpoints[i].addr.ip, &err), RC_OK);
         endpoints[i].weight = 1;
     }
     const struct proxy_backend policy = {0};

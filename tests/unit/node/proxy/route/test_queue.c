@@ -89,8 +89,8 @@ static void configure(uint16_t count, uint32_t limit, uint32_t queue_max)
     struct proxy_endpoint from[8] = {0};
     for (uint16_t i = 0; i < count; i++) {
         from[i] = (struct proxy_endpoint){.weight = 1};
-        assert_int_equal(addr_parse("127.0.0.1:1", &from[i].addr, NULL), RC_OK);
-        addr_set_port(&from[i].addr, (uint16_t)(i + 1));
+        assert_int_equal(addr_parse("127.0.0.1:1", &from[i].addr.ip, NULL), RC_OK);
+        addr_set_port(&from[i].addr.ip, (uint16_t)(i + 1));
     }
     policy.connections_per_endpoint_max = limit;
     policy.queue_max = queue_max;
@@ -266,7 +266,7 @@ static void test_holders_wait_for_one_endpoint(void **state)
     next.wanted = holder.got;
     seek(&next);
     assert_int_equal(next.last, PLACE_WAITING);
-    backend_set_health(backend, &holder.got->addr, PROXY_HEALTH_DOWN, 1);
+    backend_set_health(backend, ENDPOINT_IP(holder.got->addr), PROXY_HEALTH_DOWN, 1);
     deliver();
     assert_int_equal(next.last, PLACE_WAITING);
     give_back(&one);
@@ -303,7 +303,7 @@ static void drain_one(uint16_t idx)
     struct proxy_endpoint from[2] = {0};
     for (uint16_t i = 0; i < 2; i++) {
         from[i] = (struct proxy_endpoint){.weight = 1, .draining = i == idx};
-        from[i].addr = entry(i)->addr;
+        from[i].addr.ip = entry(i)->addr;
     }
     struct err_info err;
     assert_int_equal(backend_replace(backend, &policy, from, 2, &err), RC_OK);

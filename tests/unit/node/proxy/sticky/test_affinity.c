@@ -24,7 +24,7 @@ static char bytes[4096];
 static void fill(struct backend *backend, const char *addr, char token, uint32_t weight)
 {
     struct proxy_endpoint from = {.weight = weight};
-    assert_int_equal(addr_parse(addr, &from.addr, NULL), RC_OK);
+    assert_int_equal(addr_parse(addr, &from.addr.ip, NULL), RC_OK);
     memset(from.token, token, sizeof(from.token));
     memset(from.old_token, token + 1, sizeof(from.old_token));
     const struct proxy_backend policy = {.balance = BALANCE_RANDOM};
@@ -274,7 +274,7 @@ static void test_keys(void **state)
                      key_of(PROXY_HASH_HOST, NULL, "/y", ""));
 }
 
-static void fill_hashed(struct addr addrs[8])
+static void fill_hashed(struct endpoint_addr addrs[8])
 {
     const struct proxy_backend policy = {
         .balance = BALANCE_HASH, .hash_on = PROXY_HASH_HEADER, .hash_name = "X-Key"};
@@ -282,8 +282,8 @@ static void fill_hashed(struct addr addrs[8])
     struct err_info err;
     for (size_t i = 0; i < 8; i++) {
         from[i] = (struct proxy_endpoint){.weight = 1};
-        assert_int_equal(addr_parse("10.0.0.1:80", &from[i].addr, NULL), RC_OK);
-        addr_set_port(&from[i].addr, (uint16_t)(80 + i));
+        assert_int_equal(addr_parse("10.0.0.1:80", &from[i].addr.ip, NULL), RC_OK);
+        addr_set_port(&from[i].addr.ip, (uint16_t)(80 + i));
         memset(from[i].token, 'A' + (int)i, sizeof(from[i].token));
         addrs[i] = from[i].addr;
     }
@@ -295,7 +295,7 @@ static void fill_hashed(struct addr addrs[8])
 static void test_bindings_are_told(void **state)
 {
     (void)state;
-    struct addr addrs[8], told;
+    struct endpoint_addr addrs[8], told;
     struct addr client;
     char line[64];
     fill_hashed(addrs);
@@ -309,15 +309,15 @@ static void test_bindings_are_told(void **state)
         const struct balance_ask wanted = {.hash = exchange->hash};
         const struct set_entry *entry = balance_by_hash(backend_endpoints(backends[0]), &wanted);
         assert_int_equal(backend_bound(backends[0], &binding, &told), PROXY_BOUND_HASH);
-        assert_int_equal(addr_compare(&told, &entry->endpoint->addr), 0);
+        assert_int_equal(addr_compare(&told.ip, &entry->endpoint->addr), 0);
     }
     binding.cookie = "sid";
     parse("/", "X-Key: 1\r\nCookie: sid=" TOKEN_A "\r\n");
     assert_int_equal(backend_bound(backends[0], &binding, &told), PROXY_BOUND_COOKIE);
-    assert_int_equal(addr_compare(&told, &addrs[0]), 0);
+    assert_int_equal(endpoint_addr_compare(&told, &addrs[0]), 0);
     backend_set_health(backends[0], &addrs[0], PROXY_HEALTH_DOWN, 1);
     assert_int_equal(backend_bound(backends[0], &binding, &told), PROXY_BOUND_HASH);
-    assert_int_not_equal(addr_compare(&told, &addrs[0]), 0);
+    assert_int_not_equal(endpoint_addr_compare(&told, &addrs[0]), 0);
     binding.client = NULL;
     parse("/", "");
     assert_int_equal(backend_bound(backends[0], &binding, &told), PROXY_UNBOUND);

@@ -121,7 +121,7 @@ static int begin(void **state)
     assert_int_equal(bind(origin, &any.sa, addr_len(&any)), 0);
     assert_int_equal(listen(origin, 16), 0);
     assert_int_equal(getsockname(origin, &origin_addr.sa, &len), 0);
-    const struct proxy_endpoint endpoint = {.addr = origin_addr, .weight = 1};
+    const struct proxy_endpoint endpoint = {.addr.ip = origin_addr, .weight = 1};
     const struct proxy_backend how = {.idle_per_endpoint_max = PROXY_POOL_DEFAULT};
     assert_int_equal(backend_set(proxy, backend, &how, &endpoint, 1, &err), RC_OK);
     set_host("a.test", NULL, NULL);

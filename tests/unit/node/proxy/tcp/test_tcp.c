@@ -152,7 +152,7 @@ static void start(bool trusting)
     assert_int_equal(proxy_serve(proxy, &err), RC_OK);
     backend = backend_new(proxy, "ns/b");
     origin = listener(&origin_addr);
-    const struct proxy_endpoint endpoint = {.addr = origin_addr, .weight = 1};
+    const struct proxy_endpoint endpoint = {.addr.ip = origin_addr, .weight = 1};
     set_endpoints(&endpoint, 1, PROXY_PROTOCOL_OFF);
     port = free_port();
     assert_int_equal(set_port(port, "ns/t", (struct proxy_timeouts){0}, NULL, &err), RC_OK);
@@ -288,9 +288,9 @@ static void a_reset_after_the_answer_ends_both(void **state)
 static void an_endpoint_that_refuses_is_passed_over(void **state)
 {
     (void)state;
-    struct proxy_endpoint endpoints[] = {{.addr = origin_addr, .weight = 1},
-                                         {.addr = origin_addr, .weight = 200}};
-    addr_set_port(&endpoints[1].addr, free_port());
+    struct proxy_endpoint endpoints[] = {{.addr.ip = origin_addr, .weight = 1},
+                                         {.addr.ip = origin_addr, .weight = 200}};
+    addr_set_port(&endpoints[1].addr.ip, free_port());
     set_endpoints(endpoints, 2, PROXY_PROTOCOL_OFF);
     int client = dial(port);
     put(client, "kept");
@@ -312,9 +312,9 @@ static void an_endpoint_that_refuses_is_passed_over(void **state)
 static void a_port_does_not_connect_to_itself(void **state)
 {
     (void)state;
-    struct proxy_endpoint endpoints[] = {{.addr = origin_addr, .weight = 1},
-                                         {.addr = origin_addr, .weight = 200}};
-    addr_set_port(&endpoints[1].addr, port);
+    struct proxy_endpoint endpoints[] = {{.addr.ip = origin_addr, .weight = 1},
+                                         {.addr.ip = origin_addr, .weight = 200}};
+    addr_set_port(&endpoints[1].addr.ip, port);
     set_endpoints(endpoints, 2, PROXY_PROTOCOL_OFF);
     int client = dial(port);
     put(client, "kept");
@@ -417,7 +417,7 @@ static void ports_come_and_go(void **state)
 static void headers_are_taken_and_sent(void **state)
 {
     (void)state;
-    const struct proxy_endpoint endpoint = {.addr = origin_addr, .weight = 1};
+    const struct proxy_endpoint endpoint = {.addr.ip = origin_addr, .weight = 1};
     set_endpoints(&endpoint, 1, PROXY_PROTOCOL_V1);
     int client = dial(port);
     put(client, "PROXY TCP4 192.0.2.7 198.51");
@@ -501,7 +501,7 @@ static void secure_begin(struct secure *end, enum tls_verify verify)
     const struct tls_target_spec spec = {
         .verify = verify, .ca = chain, .server_name = "other.test"};
     assert_int_equal(tls_target_new(&spec, &target, &err), RC_OK);
-    const struct proxy_endpoint endpoint = {.addr = origin_addr, .weight = 1};
+    const struct proxy_endpoint endpoint = {.addr.ip = origin_addr, .weight = 1};
     const struct proxy_backend policy = {.idle_per_endpoint_max = PROXY_POOL_DEFAULT,
                                          .tls = target};
     assert_int_equal(backend_set(proxy, backend, &policy, &endpoint, 1, &err), RC_OK);

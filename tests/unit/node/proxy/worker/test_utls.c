@@ -16,7 +16,7 @@ static struct endpoint *make_endpoint(void)
 {
     struct addr addr;
     assert_int_equal(addr_parse("127.0.0.1:1", &addr, NULL), RC_OK);
-    return endpoint_new(&addr, 1);
+    return endpoint_new(ENDPOINT_IP(addr), 1);
 }
 
 static struct tls_target *make_target(const char *name)
