@@ -40,7 +40,8 @@ const struct command commands[] = {
          OPTION_ACME_EMAIL | OPTION_TIMEOUT | OPTION_BASIC_AUTH | OPTION_HTPASSWD | OPTIONS_GUARD |
          OPTION_ENDPOINT_TLS | OPTION_SITE | OPTION_CLUSTER_CA | OPTION_HEALTH_CHECK,
      1, ARGS_WORDS_MAX, cmd_expose,
-     "ADDRESS is `HOST:PORT`, `http://HOST[:PORT]` or `https://HOST[:PORT]`. A scheme turns TLS "
+     "ADDRESS is `HOST:PORT`, `unix:/PATH`, `http://HOST[:PORT]` or `https://HOST[:PORT]`. A "
+     "scheme turns TLS "
      "to the endpoints off or on. `h2c://` and `h2://` (with TLS) also select HTTP/2, as gRPC "
      "needs. "
      "Creates a Route and a Backend, both named after the host. Without ADDRESS, it adds TLS or a "

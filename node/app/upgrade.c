@@ -163,7 +163,8 @@ static MUST_CHECK int upgrade_check(const struct node *node, const struct handof
 
 /* ---- Health verdicts during an in-place upgrade ---- */
 
-/* Sends HANDOFF_UNHEALTHY for each endpoint that is down, and with startDown each that is up. */
+/* Sends HANDOFF_UNHEALTHY for each endpoint that is down, and with startDown each that is up.
+ * For a Unix socket, the text is the Endpoint's id. */
 static void health_handoff_send(const struct routing *routing, struct handoff *channel)
 {
     for (const struct pool *pool = routing->checked_pools; pool != NULL;
@@ -172,8 +173,10 @@ static void health_handoff_send(const struct routing *routing, struct handoff *c
             bool is_up = one->told == PROXY_HEALTH_UP;
             if (one->told == PROXY_HEALTH_DOWN || (is_up && pool->starts_down)) {
                 struct handoff_message message = {.type = HANDOFF_UNHEALTHY, .values = {is_up}};
+                const char *socket = one->addr.socket;
                 (void)addr_format(&one->addr.ip, message.address);
-                (void)snprintf(message.text, sizeof(message.text), "%s", pool->name);
+                (void)snprintf(message.text, sizeof(message.text), "%s%s%s", pool->name,
+                               socket != NULL ? "/" : "", socket != NULL ? socket : "");
                 handoff_send(channel, &message, -1);
             }
         }
@@ -182,13 +185,16 @@ static void health_handoff_send(const struct routing *routing, struct handoff *c
 
 void health_handoff_receive(struct routing *routing, const struct handoff_message *message)
 {
-    struct pool *pool = NULL;
-    struct addr addr = {0};
-    pool = pool_named(routing, message->text);
-    if (pool == NULL || addr_parse(message->address, &addr, NULL) != RC_OK) {
+    const struct pool *pool = pool_named(routing, message->text);
+    const struct endpoint_node *socket = endpoint_find_loaded(routing, message->text);
+    struct endpoint_addr addr = {0};
+    if (socket != NULL) {
+        pool = socket->pool;
+        addr = node_addr(socket);
+    } else if (pool == NULL || addr_parse(message->address, &addr.ip, NULL) != RC_OK) {
         return;
     }
-    struct watched *watched = pool_find_watched(pool, ENDPOINT_IP(addr));
+    struct watched *watched = pool_find_watched(pool, &addr);
     if (watched != NULL) {
         watched_inherit(watched, message->values[0] != 0 ? VOTES_HINT_UP : VOTES_HINT_WAS_DOWN);
     }

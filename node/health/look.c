@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/health/probe_steps.h"
 #include "node/net/proxy_header.h"
+#include "node/net/socket_endpoint.h"
 #include "node/net/tls_stream.h"
 #include "node/tls/tls_hint.h"
 
@@ -95,7 +96,8 @@ static enum look_result connect_failed(const struct endpoint_addr *addr, int uv_
 {
     char where[ENDPOINT_TEXT_MAX];
     (void)snprintf(why, LOOK_TEXT_MAX, "connect to %s: %s", endpoint_addr_format(addr, where),
-                   uv_strerror(uv_code));
+                   addr->socket != NULL ? socket_endpoint_error_text(-uv_code)
+                                        : uv_strerror(uv_code));
     return result_of(uv_code);
 }
 
@@ -394,7 +396,7 @@ enum look_result look_start(const struct look_ask *ask, struct look **ret_look,
         look_free(look);
         return result;
     }
-    look->io.stream = stream_connect(ask->loop, &look->addr.ip, &probe_stream_ops, look);
+    look->io.stream = stream_connect_endpoint(ask->loop, &look->addr, &probe_stream_ops, look);
     if (!stream_is_open(look->io.stream)) {
         result = connect_failed(&look->addr, stream_error(look->io.stream), why);
         look_cancel(look);

@@ -210,7 +210,10 @@ static void begin(struct prober *prober, struct prober_target *target, uint64_t 
 {
     char text[ADDR_TEXT_MAX];
     char why[LOOK_TEXT_MAX] = "";
-    const char *host = target->host != NULL ? target->host : addr_format(&target->addr.ip, text);
+    const char *host = target->host;
+    if (host == NULL) {
+        host = target->addr.socket != NULL ? SOCKET_HOST : addr_format(&target->addr.ip, text);
+    }
     agenda_clear(&prober->overdue, &target->moment);
     fair_start(&prober->queue, &target->job);
     target->started_ms = now;

@@ -17,11 +17,13 @@
 #include "node/base/buf.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "node/net/socket_endpoint.h"
 #include "node/net/stream_accept.h"
 
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 enum {
     SCRATCH_BYTES = 64 * 1024,
@@ -441,6 +443,73 @@ struct stream *stream_connect(uv_loop_t *loop, const struct addr *to, const stru
         return stream;
     }
     stream->holds++;
+    return stream;
+}
+
+/* A connect to a Unix socket, which no event completes. It holds its stream. */
+struct socket_dial {
+    uv_timer_t timer;
+    struct stream *stream;
+    struct endpoint_addr to; /* a copy */
+};
+
+static void on_dial_closed(uv_handle_t *handle)
+{
+    struct socket_dial *dial = handle->data;
+    endpoint_addr_deinit(&dial->to);
+    mem_free(dial);
+}
+
+/* Returns 0 or an errno. */
+static int dial_once(const struct socket_dial *dial)
+{
+    int fd = socket_endpoint_open();
+    if (fd < 0) {
+        return errno;
+    }
+    int error = socket_endpoint_connect(fd, &dial->to);
+    if (error == 0) {
+        error = -uv_pipe_open(&dial->stream->io.pipe, fd);
+    }
+    if (error != 0) {
+        (void)close(fd); /* nothing was written to it */
+    }
+    return error;
+}
+
+static void on_dial(uv_timer_t *timer)
+{
+    struct socket_dial *dial = timer->data;
+    struct stream *stream = dial->stream;
+    int error = stream->state == STATE_CLOSING ? 0 : dial_once(dial);
+    if (error == EAGAIN) {
+        return;
+    }
+    uv_close((uv_handle_t *)timer, on_dial_closed);
+    if (error != 0) {
+        stream->error = -error;
+        stream_close(stream, error == ECONNREFUSED ? STREAM_REFUSED : STREAM_CONNECT,
+                     socket_endpoint_error_text(error));
+    }
+    on_connected(&stream->connect, 0); /* it only releases a stream that is closing */
+}
+
+struct stream *stream_connect_endpoint(uv_loop_t *loop, const struct endpoint_addr *to,
+                                       const struct stream_ops *ops, void *owner)
+{
+    enum { REPEAT_MS = 5 };
+    if (to->socket == NULL) {
+        return stream_connect(loop, &to->ip, ops, owner);
+    }
+    struct stream *stream = stream_new(loop, true, STATE_CONNECTING);
+    set_ops(stream, ops, owner);
+    stream->connect.data = stream;
+    stream->holds++;
+    struct socket_dial *dial = mem_new(sizeof(*dial));
+    *dial = (struct socket_dial){.stream = stream, .to = endpoint_addr_copy(to)};
+    (void)uv_timer_init(loop, &dial->timer); /* neither call can fail */
+    dial->timer.data = dial;
+    (void)uv_timer_start(&dial->timer, on_dial, 0, REPEAT_MS);
     return stream;
 }
 

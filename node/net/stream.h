@@ -73,6 +73,13 @@ struct stream_ops {
 struct stream *stream_connect(uv_loop_t *loop, const struct addr *to, const struct stream_ops *ops,
                               void *owner);
 
+struct endpoint_addr;
+
+/* The same for an endpoint, which may be a Unix socket; stream_error is then the negative of an
+ * error of socket_endpoint.h. The connect waits while the socket's listen queue is full. */
+struct stream *stream_connect_endpoint(uv_loop_t *loop, const struct endpoint_addr *to,
+                                       const struct stream_ops *ops, void *owner);
+
 /* Take over a stream that a listener handed out, and begin to read. Call it from on_accept. */
 void stream_adopt(struct stream *stream, const struct stream_ops *ops, void *owner);
 

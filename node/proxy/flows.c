@@ -1,6 +1,7 @@
 /*
  * The control thread's side of the workers' recorders; see proxy_flows.h and recorder.h.
  */
+#include "node/net/socket_endpoint.h"
 #include "node/proxy/log/access_record.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/tls/tls_hint.h"
@@ -216,6 +217,9 @@ void flow_failure_text(const struct flow_failure *failure, const char *endpoint,
         (void)snprintf(out, size, "%s", text);
     } else if (failure->reason == REASON_UPSTREAM_CLOSED && failure->status == 0) {
         (void)snprintf(out, size, "response aborted by %s", endpoint);
+    } else if (connecting && failure->error > 0 && socket_path_of(endpoint) != NULL) {
+        (void)snprintf(out, size, "cannot connect to %s: %s", endpoint,
+                       socket_endpoint_error_text(failure->error));
     } else if (connecting && failure->error == ECONNREFUSED) {
         (void)snprintf(out, size, "connection refused by %s", endpoint);
     } else if (connecting && failure->error > 0) {

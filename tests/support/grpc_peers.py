@@ -22,8 +22,8 @@ HTTP_NAMES = tuple((name, "1") for name in (
 class Server:
     """Its messages are raw bytes, so it needs no generated code."""
 
-    def __init__(self, identity=None):
-        self.address = f"127.0.0.1:{free_port()}"
+    def __init__(self, identity=None, address=None):
+        self.address = address or f"127.0.0.1:{free_port()}"
         self.deadlines, self.ended = queue.Queue(), queue.Queue()
         self.health = {}
         unary = grpc.unary_unary_rpc_method_handler

@@ -6,6 +6,7 @@
 
 #include "admin/cli/certificate_files.h"
 #include "node/base/mem.h"
+#include "node/base/socket_path.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
 #include "proto/validate/validate.h"
@@ -33,12 +34,15 @@ static int read_address(const char *word, char address[ENDPOINT_ADDRESS_MAX], st
     const char *start = strstr(word, "://");
     if (word[0] == '/' || word[0] == '.') {
         return err_set(err, RC_INVALID,
-                       "\"%.80s\" is a path. Skein serves no files and does not connect to Unix "
-                       "sockets; give the HOST:PORT of a web server",
+                       "\"%.80s\" is a path. Skein serves no files; give the HOST:PORT of a web "
+                       "server, or a Unix socket as unix:/run/app/web.sock",
                        word);
     }
-    if (start == NULL || (strcasestr(word, "unix:/") != NULL && strchr(word, '@') == NULL)) {
-        return endpoint_address_canonical(word, address, err);
+    if (scheme_of(word) != EXPOSE_NO_SCHEME && strncasecmp(start, "://unix:/", 9) == 0) {
+        return backend_address_canonical(start + 3, address, err);
+    }
+    if (start == NULL || strncasecmp(word, "unix:", 5) == 0) {
+        return backend_address_canonical(word, address, err);
     }
     if (scheme_of(word) == EXPOSE_NO_SCHEME) {
         return err_set(err, RC_INVALID,
@@ -93,7 +97,7 @@ int expose_read_endpoints(struct cli *cli, json_t *endpoints, enum expose_scheme
                           "that start with https://");
 }
 
-/* The host that all endpoints have, or NULL. An IPv6 address or SRV name is no server name. */
+/* The host that all endpoints have, or NULL. An IPv6 address, SRV name or socket has none. */
 static json_t *common_host(const json_t *endpoints)
 {
     const char *first = text_at(json_array_get(endpoints, 0), "address");
@@ -103,7 +107,9 @@ static json_t *common_host(const json_t *endpoints)
             return NULL;
         }
     }
-    return first[0] != '[' && first[len] == ':' ? json_stringn(first, len) : NULL;
+    return first[0] != '[' && first[len] == ':' && socket_path_of(first) == NULL
+               ? json_stringn(first, len)
+               : NULL;
 }
 
 static int set_verify(struct cli *cli, json_t *tls)

@@ -60,8 +60,8 @@ async function findEndpoints(address, namespace) {
   /** @type {{items: any[], continue?: string}} */
   const response = await call("GET", query("v1/endpoints", { namespace, search: address, sort: "name", limit: ENDPOINTS_SHOWN }));
   const found = response.items.filter(({ spec, status }) =>
-    [spec, ...(status.addresses || [])].some((one) => one.address.includes(address.toLowerCase())));
-  const backends = found.map((item) => idOf(item).slice(0, idOf(item).lastIndexOf("/")));
+    [spec, ...(status.addresses || [])].some((one) => one.address.toLowerCase().includes(address.toLowerCase())));
+  const backends = found.map(({ metadata, spec }) => `${metadata.namespace}/${spec.backend}`);
   /** @type {unknown[]} */
   const lines = found.map(({ spec }, i) => [`${spec.address} is an endpoint of `, h("a", {
     href: link({ namespace: place().namespace, kind: "backends", from: spec.address, open: backends[i] }),
@@ -73,7 +73,7 @@ async function findEndpoints(address, namespace) {
 /** @type {(search: string, namespace?: string) => Promise<Meaning>} */
 export async function interpret(search, namespace) {
   if (!/^[^/]*[.:]/.test(search)) return { text: search, backends: [], lines: [] };
-  const url = search.startsWith("*") ? null : parseUrl(search);
+  const url = search.startsWith("*") || search.startsWith("unix:/") ? null : parseUrl(search);
   const isUrl = search.includes("://") || Boolean(url && search.includes("/"));
   const [result, { backends, lines }] = await Promise.all([
     isUrl || (url && !user.namespace) ? explain(search, url) : null,

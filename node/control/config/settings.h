@@ -33,6 +33,7 @@ struct settings {
     char *node_name;
     char *node_labels; /* "zone=a,rack=7" */
     char *data_dir;
+    struct text_list socket_folders;
     char *upgrade_socket;        /* empty: none */
     uint32_t workers;            /* 0: one per CPU */
     uint32_t drain_delay_ms;     /* not ready, but still accepting, before a stop */

@@ -10,6 +10,7 @@
 #include "node/base/ascii.h"
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
+#include "node/net/socket_endpoint.h"
 #include "proto/validate/acme_dns.h"
 
 #include <errno.h>
@@ -197,6 +198,21 @@ struct address_policy settings_address_policy(const struct settings *settings,
 {
     return (struct address_policy){resolved->vip_networks, settings->vip_networks.count,
                                    settings->vip_interfaces.items, settings->vip_interfaces.count};
+}
+
+static int check_socket_folders(const struct text_list *folders, struct err_info *err)
+{
+    if (folders->count > SOCKET_FOLDERS_MAX) {
+        return err_set(err, RC_INVALID, "node.socketFolders: %zu folders; at most %d are accepted",
+                       folders->count, SOCKET_FOLDERS_MAX);
+    }
+    for (size_t i = 0; i < folders->count; i++) {
+        struct err_info cause;
+        if (socket_path_check(folders->items[i], &cause) != RC_OK) {
+            return err_set(err, RC_INVALID, "node.socketFolders: %s", cause.text);
+        }
+    }
+    return RC_OK;
 }
 
 static int check_confinement(const struct settings *settings, struct err_info *err)
@@ -445,6 +461,7 @@ int settings_resolve(const struct settings *settings, struct settings_resolved *
     rc = rc != RC_OK ? rc : check_commands(settings, err);
     rc = rc != RC_OK ? rc : resolve_address_policy(settings, &resolved, err);
     rc = rc != RC_OK ? rc : check_confinement(settings, err);
+    rc = rc != RC_OK ? rc : check_socket_folders(&settings->socket_folders, err);
     rc = rc != RC_OK ? rc : resolve_log(settings, &resolved, err);
     for (size_t i = 0; rc == RC_OK && i < settings->listen_http.count; i++) {
         rc = parse_one("listen.http", settings->listen_http.items[i], &resolved.http[i], err);

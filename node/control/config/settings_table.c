@@ -31,6 +31,9 @@ const struct setting settings_table[] = {
     {"node.upgradeSocket", SETTING_TEXT, FIELD(upgrade_socket), "", NULL,
      "Path of a Unix socket for in-place upgrades between containers. A process that starts with "
      "the same path and data folder takes over from the running one."},
+    {"node.socketFolders", SETTING_LIST, FIELD(socket_folders), "", NULL,
+     "Folders in which endpoints may be Unix sockets, as up to 16 absolute paths. Without any, the "
+     "node connects to no such endpoint."},
     {"node.joinWait", SETTING_DURATION, FIELD(join_wait_ms), "10s", NULL,
      "How long a starting node waits for a peer before it serves its stored configuration. A "
      "node without one keeps waiting."},

@@ -8,6 +8,7 @@
 #include "node/confine/confine.h"
 #include "node/control/config/settings.h"
 #include "node/net/log_socket.h"
+#include "node/net/socket_endpoint.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -73,8 +74,25 @@ bool confinement_drop_capabilities(const struct settings *settings)
     return is_complete;
 }
 
+/* The keeper's sockets have no path, and those for HTTP/3 are abstract. */
+static void limit_socket_endpoints(const struct settings *settings)
+{
+    static struct log_target log;
+    static const char *own[4];
+    own[0] = settings->admin_unix;
+    own[1] = settings->upgrade_socket;
+    own[2] = getenv("NOTIFY_SOCKET");
+    if (log_target_is_socket(settings->log_access) &&
+        log_target_parse(settings->log_access, &log, NULL) == RC_OK && log.port == 0) {
+        own[3] = log.server;
+    }
+    socket_endpoint_configure(settings->socket_folders.items, settings->socket_folders.count, own,
+                              ARRAY_LEN(own));
+}
+
 void confinement_enter(const struct settings *settings)
 {
+    limit_socket_endpoints(settings);
     if (!has_tried_drop) {
         (void)confinement_drop_capabilities(settings); /* the status shows what remains */
     }

@@ -12,6 +12,7 @@
 #include "node/control/module/module.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_int.h"
+#include "node/net/socket_endpoint.h"
 #include "proto/validate/validate.h"
 
 #include <stdio.h>
@@ -35,6 +36,7 @@ struct candidate {
     struct resolver_watch *watch; /* of a name */
     struct addr *passed;          /* its IP addresses, if all passed the last probe */
     size_t passed_count;
+    bool has_passed;
     uint64_t probed_ms;
     char id[]; /* that its Endpoint would have */
 };
@@ -134,6 +136,9 @@ static bool has_passed(void *ctx, const char *id, const struct endpoint_addr *ad
     const struct probes *probes = ctx;
     const struct candidate *candidate = NULL;
     HASH_FIND_STR(probes->candidates, id, candidate);
+    if (addr->socket != NULL) {
+        return candidate != NULL && candidate->has_passed;
+    }
     for (size_t i = 0; candidate != NULL && i < candidate->passed_count; i++) {
         if (addr_compare(&candidate->passed[i], &addr->ip) == 0) {
             return true;
@@ -150,6 +155,7 @@ static void note_result(struct probe_run *run, size_t index)
     if (candidate == NULL) {
         return;
     }
+    candidate->has_passed = result->outcome == OUTCOME(Passed);
     candidate->passed_count = 0;
     candidate->passed = mem_grow(candidate->passed, result->n_resolved + 1, sizeof(struct addr));
     for (size_t i = 0; result->outcome == OUTCOME(Passed) && i < result->n_resolved; i++) {
@@ -225,6 +231,21 @@ static void add_targets(struct probe_run *run, const struct pool *pool, size_t i
     mem_free(authority);
 }
 
+/* A node that does not allow the folder never uses the socket, so it has no result. */
+static void add_socket(struct probe_run *run, const struct pool *pool, size_t index)
+{
+    const struct endpoint_node node = {.pool = unconst(pool),
+                                       .written_by = (uint8_t)run->request->writer};
+    const struct endpoint_addr addr = {.socket = run->request->addresses[index],
+                                       .grant = egress_socket_grant(&node)};
+    if (egress_allows(&node, &addr) && socket_endpoint_inspect(&addr) == SOCKET_NOT_ALLOWED) {
+        set_outcome(run, index, OUTCOME(Skipped), NULL,
+                    socket_endpoint_error_text(SOCKET_NOT_ALLOWED));
+    } else {
+        add_targets(run, pool, index, &addr, NULL);
+    }
+}
+
 static void on_name_changed(void *arg UNUSED)
 {
 }
@@ -292,6 +313,8 @@ static void add_address(struct probe_run *run, const struct pool *pool, size_t i
                     "too many addresses were probed in the last 30 s");
     } else if (is_ip) {
         add_targets(run, pool, index, ENDPOINT_IP(addr), NULL);
+    } else if (socket_path_of(address) != NULL) {
+        add_socket(run, pool, index);
     } else {
         add_name(run, pool, index, candidate);
     }

@@ -24,7 +24,7 @@ enum {
 
 static bool is_comparable(const struct pool *pool, const struct endpoint_addr *addr)
 {
-    return pool->extra->share.always || !share_is_local(&addr->ip);
+    return addr->socket == NULL && (pool->extra->share.always || !share_is_local(&addr->ip));
 }
 
 size_t endpoints_in_index(const struct routing *routing)

@@ -196,6 +196,9 @@ static enum votes_hint find_hint(const struct routing *routing, const struct wat
         routing->has_passed(routing->has_passed_ctx, node->id, &watched->addr)) {
         return VOTES_HINT_UP;
     }
+    if (watched->addr.socket != NULL) {
+        return VOTES_HINT_NONE; /* other nodes report on their own sockets */
+    }
     enum votes_hint hint = watched->share.is_told
                                ? votes_hint(routing->share->votes, watched->share.key)
                                : VOTES_HINT_NONE;
@@ -284,6 +287,17 @@ static void watched_set_check(struct watched *watched, struct check_spec *check)
     }
 }
 
+/* A socket is probed anew under another grant. Its verdict stands until then. */
+static void watched_set_grant(struct watched *watched, const char *grant)
+{
+    if (grant != NULL && strcmp(grant, watched->addr.grant) != 0) {
+        mem_free(unconst(watched->addr.grant));
+        watched->addr.grant = mem_strdup(grant);
+        watched_unlook(watched);
+        watched_look(watched, CHECK_UNKNOWN, 0, 0);
+    }
+}
+
 /* Workers must not get an address as up for a moment, nor an SRV priority that is all down. */
 static void mark_down(const struct pool *pool, const struct pool_expansion *expansion)
 {
@@ -361,6 +375,7 @@ void checks_sync(struct routing *routing, struct pool *pool, const struct pool_e
                         is_new_owner);
         } else if (!watched->wanted) { /* of endpoints with one address, the first decides */
             watched->wanted = true;
+            watched_set_grant(watched, addr->grant);
             watched_set_check(watched, pool_checks_of(&checks, node, &addr->ip, watched->check));
         }
     }

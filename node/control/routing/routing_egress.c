@@ -31,6 +31,8 @@ struct egress_policy {
     char *namespace_;       /* "": Settings */
     struct cidr_set *allow; /* NULL: all addresses */
     struct cidr_set *deny;
+    char *sockets;   /* its own, each with a newline */
+    char *grant;     /* those, and the sockets of Settings */
     bool is_invalid; /* denies everything */
     Skein__EndpointPolicy__ClusterListeners listeners;
     UT_hash_handle hh;
@@ -44,11 +46,12 @@ struct egress_links {
     bool https;
 };
 
-/* The state of a pool with an address that is denied or belongs to a member. */
+/* The state of a pool with an address that is denied, belongs to a member or is a socket. */
 struct pool_egress {
     struct pool *pool;
     struct egress_links links;
     uint64_t denied_hash;
+    uint64_t grants_hash;
     char *warning;
     bool is_admin_api; /* the warning says only that an endpoint is an admin port */
     struct pool_egress *prev, *next;
@@ -72,7 +75,8 @@ struct egress {
 struct egress_decision {
     const char *denial; /* static; NULL: allowed */
     struct addr to;
-    bool is_probe; /* `to` has the port of the health check */
+    const char *socket; /* replaces `to` */
+    bool is_probe;      /* `to` has the port of the health check */
     enum listen_kind listener;
     const struct tcp_route *route; /* with LISTEN_TCP_ROUTES */
 };
@@ -100,6 +104,8 @@ static void policy_free(struct egress_policy *policy)
 {
     cidr_set_free(policy->allow);
     cidr_set_free(policy->deny);
+    mem_free(policy->sockets);
+    mem_free(policy->grant);
     mem_free(policy->namespace_);
     mem_free(policy);
 }
@@ -108,6 +114,26 @@ static bool compile_cidrs(char *const *texts, size_t count, struct cidr_set **re
 {
     struct err_info err = {0};
     return count == 0 || cidr_set_new((const char *const *)texts, count, ret_set, &err) == RC_OK;
+}
+
+static bool compile_sockets(const Skein__EndpointPolicy *spec, char **ret_sockets)
+{
+    char *end = *ret_sockets = mem_array(spec->n_sockets + 1, SOCKET_PATH_MAX + 1);
+    for (size_t i = 0; i < spec->n_sockets; i++) {
+        if (socket_path_check(spec->sockets[i], NULL) != RC_OK) {
+            return false;
+        }
+        end = stpcpy(stpcpy(end, spec->sockets[i]), "\n");
+    }
+    return true;
+}
+
+static void update_grant(const struct egress *egress, struct egress_policy *policy)
+{
+    const struct egress_policy *settings = policy_find(egress, "");
+    mem_free(policy->grant);
+    policy->grant = mem_printf("%s%s", policy->sockets,
+                               settings != NULL && settings != policy ? settings->sockets : "");
 }
 
 static void policy_set(struct egress *egress, const char *namespace_,
@@ -123,11 +149,17 @@ static void policy_set(struct egress *egress, const char *namespace_,
         policy = mem_new(sizeof(*policy));
         policy->namespace_ = mem_strdup(namespace_);
         policy->listeners = spec->cluster_listeners;
-        policy->is_invalid = (is_unsupported && message_has_unknown(&spec->base)) ||
+        policy->is_invalid = !compile_sockets(spec, &policy->sockets) ||
+                             (is_unsupported && message_has_unknown(&spec->base)) ||
                              !compile_cidrs(spec->allow, spec->n_allow, &policy->allow) ||
                              !compile_cidrs(spec->deny, spec->n_deny, &policy->deny);
         HASH_ADD_KEYPTR(hh, egress->policies, policy->namespace_, strlen(namespace_), policy);
+        update_grant(egress, policy);
         egress->all_stale = true;
+    }
+    for (policy = namespace_[0] == '\0' ? egress->policies : NULL; policy != NULL;
+         policy = policy->hh.next) {
+        update_grant(egress, policy);
     }
 }
 
@@ -589,10 +621,52 @@ static struct egress_decision decide_client_ports(const struct endpoint_node *no
     return result;
 }
 
+const char *egress_socket_grant(const struct endpoint_node *node)
+{
+    const struct egress *egress = egress_of(node->pool->routing);
+    const struct egress_policy *settings = policy_find(egress, "");
+    const struct egress_policy *own = NULL;
+    HASH_FIND(hh, egress->policies, node->pool->name, strcspn(node->pool->name, "/"), own);
+    if ((settings != NULL && settings->is_invalid) || (own != NULL && own->is_invalid)) {
+        return "";
+    }
+    bool has_allow_list =
+        (settings != NULL && settings->allow != NULL) || (own != NULL && own->allow != NULL);
+    if (MAX(node->written_by, node->pool->written_by) < SKEIN__METADATA__WRITTEN_BY__Tenant &&
+        !has_allow_list) {
+        return SOCKET_GRANT_ALL;
+    }
+    if (own != NULL) {
+        return own->grant;
+    }
+    return settings != NULL ? settings->grant : "";
+}
+
+static const char *socket_denial(const struct endpoint_node *node, const struct endpoint_addr *addr)
+{
+    const Skein__BackendSpec *spec = pool_spec(node->pool);
+    const Skein__EndpointCheck *own =
+        node->has_check ? endpoint_spec(endpoint_object(node))->health_check : NULL;
+    const char *conflict = spec != NULL ? backend_socket_conflict(spec, own) : NULL;
+    if (conflict != NULL) {
+        return conflict;
+    }
+    if (probe_port(node, &addr->ip) != 0) {
+        return "its health check has a port";
+    }
+    return addr->grant[0] == '\0'
+               ? "an admin must grant it in endpointPolicy.sockets of its Namespace"
+               : NULL;
+}
+
 static struct egress_decision decide_and_link(const struct endpoint_node *node,
                                               const struct endpoint_addr *endpoint,
                                               struct egress_links *links)
 {
+    if (endpoint->socket != NULL) {
+        return (struct egress_decision){.socket = endpoint->socket,
+                                        .denial = socket_denial(node, endpoint)};
+    }
     const struct addr *addr = &endpoint->ip;
     struct egress_decision traffic = node->pool->keeps_port ? decide_client_ports(node, addr, links)
                                                             : decide_traffic(node, addr, links);
@@ -625,7 +699,8 @@ static char *describe(const struct egress_decision *decision)
     char to[ADDR_TEXT_MAX];
     (void)addr_format(&decision->to, to);
     if (decision->listener == LISTEN_NONE) {
-        return mem_printf("%s is denied: %s", to, decision->denial);
+        return mem_printf("%s is denied: %s", decision->socket != NULL ? decision->socket : to,
+                          decision->denial);
     }
     const char *effect = decision->listener == LISTEN_ADMIN
                              ? "without admin.tls, requests sent there have admin rights"
@@ -683,7 +758,9 @@ struct egress_survey {
     struct egress_decision example; /* the first denial, else the first listener */
     size_t denied;
     uint64_t denied_hash;
+    uint64_t grants_hash;
     bool depends_on_routes;
+    bool has_sockets;
 };
 
 static void survey_endpoint(struct egress_survey *survey, const struct endpoint_node *node)
@@ -705,7 +782,12 @@ static void survey_endpoint(struct egress_survey *survey, const struct endpoint_
     }
     for (size_t i = 0; i < count; i++) {
         struct egress_decision decision = decide_and_link(node, &addrs[i], &survey->links);
+        if (addrs[i].socket != NULL) {
+            survey->has_sockets = true;
+            survey->grants_hash += hash_sip64(0, 0, addrs[i].grant, strlen(addrs[i].grant));
+        }
         survey->depends_on_routes |=
+            addrs[i].socket == NULL &&
             listeners_have_address(routing->egress->listeners, &decision.to);
         if (survey->denied == 0 &&
             (decision.denial != NULL || survey->example.listener == LISTEN_NONE)) {
@@ -799,7 +881,7 @@ void egress_pool_drop(struct pool *pool)
     }
 }
 
-/* Returns whether the set of denied addresses has changed. */
+/* Returns whether the denied addresses or the grants of sockets have changed. */
 static bool pool_refresh(struct egress *egress, struct pool *pool)
 {
     struct egress_survey survey = {0};
@@ -809,7 +891,7 @@ static bool pool_refresh(struct egress *egress, struct pool *pool)
     survey_nameservers(&survey, pool);
     char *warning = survey_warning(&survey);
     if (pool->extra->egress == NULL) {
-        if (warning == NULL && !survey.depends_on_routes) {
+        if (warning == NULL && !survey.depends_on_routes && !survey.has_sockets) {
             return false;
         }
         pool_extend(pool)->egress = mem_new(sizeof(*pool->extra->egress));
@@ -827,6 +909,8 @@ static bool pool_refresh(struct egress *egress, struct pool *pool)
     egress->links_stale |= memcmp(&state->links, &survey.links, sizeof(survey.links)) != 0;
     state->links = survey.links;
     state->denied_hash = survey.denied_hash;
+    changed |= state->grants_hash != survey.grants_hash;
+    state->grants_hash = survey.grants_hash;
     mem_free(state->warning);
     state->warning = warning;
     state->is_admin_api = survey.denied == 0 && survey.example.listener == LISTEN_ADMIN;
@@ -836,6 +920,25 @@ static bool pool_refresh(struct egress *egress, struct pool *pool)
 void egress_pool_sync(struct pool *pool)
 {
     (void)pool_refresh(egress_of(pool->routing), pool);
+}
+
+void egress_each_served_socket(const struct routing *routing,
+                               void (*visit)(void *arg, const struct endpoint_node *node),
+                               void *arg)
+{
+    const struct pool_egress *state = routing->egress != NULL ? routing->egress->pools : NULL;
+    for (; state != NULL; state = state->next) {
+        const struct pool *pool = state->pool;
+        if (!pool->had_sockets || pool_is_idle(pool) || !pool_serves(pool) ||
+            !pool_is_active(routing, pool)) {
+            continue;
+        }
+        for (const struct endpoint_node *node = pool->nodes; node != NULL; node = node->next) {
+            if (node->is_socket && egress_allows_any(node)) {
+                visit(arg, node);
+            }
+        }
+    }
 }
 
 static void mark_if_changed(struct egress *egress, struct pool *pool)

@@ -66,6 +66,15 @@ bool egress_allows(const struct endpoint_node *node, const struct endpoint_addr 
 bool egress_denial(const struct endpoint_node *node, const struct endpoint_addr *addr,
                    struct routing_health *ret_health);
 
+/* The `grant` of struct endpoint_addr for a socket of this endpoint. It lasts until a policy
+ * changes. Only the connect can compare it with the socket's real location. */
+const char *egress_socket_grant(const struct endpoint_node *node);
+
+/* Visits the Unix sockets that this node may send traffic to. */
+void egress_each_served_socket(const struct routing *routing,
+                               void (*visit)(void *arg, const struct endpoint_node *node),
+                               void *arg);
+
 /* The Backend's nameservers that are not denied, separated by commas; NULL if it names none. Free
  * the text with mem_free. */
 char *egress_nameservers(const struct pool *pool);

@@ -34,8 +34,12 @@ void node_address(struct endpoint_node *node)
     const Skein__EndpointSpec *spec = endpoint_spec(endpoint_object(node));
     char canonical[ENDPOINT_ADDRESS_MAX];
     if (spec->address == NULL ||
-        endpoint_address_canonical(spec->address, canonical, NULL) != RC_OK) {
+        backend_address_canonical(spec->address, canonical, NULL) != RC_OK) {
         return; /* written by a node with other rules: it has no address here */
+    }
+    if (socket_path_of(canonical) != NULL) {
+        node->is_socket = strcmp(endpoint_address_slash(node->id) + 1, canonical) == 0;
+        return;
     }
     if (endpoint_address_is_ip(canonical)) {
         struct addr addr;
@@ -63,7 +67,7 @@ void node_forget(struct endpoint_node *node)
 static bool node_is_offered(const struct endpoint_node *node)
 {
     return !node->is_unsupported && !node->is_disabled &&
-           (node->host != NULL || node->addr.sa.sa_family != AF_UNSPEC);
+           (node->host != NULL || node->is_socket || node->addr.sa.sa_family != AF_UNSPEC);
 }
 
 bool node_offers(const struct endpoint_node *node, struct proxy_endpoint *ret_endpoint)
@@ -100,6 +104,10 @@ size_t node_name_addresses(const struct endpoint_node *node, struct addr *ret_ad
 
 struct endpoint_addr node_addr(const struct endpoint_node *node)
 {
+    if (node->is_socket) {
+        return (struct endpoint_addr){.socket = endpoint_address_slash(node->id) + 1,
+                                      .grant = egress_socket_grant(node)};
+    }
     return (struct endpoint_addr){.ip = node->addr};
 }
 

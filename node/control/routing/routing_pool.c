@@ -291,6 +291,7 @@ void pools_endpoint_change(struct routing *routing, const struct object *now,
         struct pool *pool = pool_use(routing, name);
         const char *address = endpoint_spec(now)->address;
         pool->had_names |= address != NULL && endpoint_address_is_name(address);
+        pool->had_sockets |= socket_path_of(address) != NULL;
         pool->endpoint_count++;
         if (pool->is_loaded) {
             node_add(pool, now);

@@ -121,6 +121,7 @@ struct pool {
     bool starts_down : 1;  /* it has a check with startDown */
     bool is_shared : 1;    /* routing_pool.c */
     bool had_names : 1;    /* an endpoint is or was a DNS name */
+    bool had_sockets : 1;  /* or a Unix socket */
     bool is_finishing : 1; /* in routing_shards.finishing */
     bool is_counted : 1;   /* scratch of host_endpoint_bytes */
     bool marked : 1;

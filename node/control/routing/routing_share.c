@@ -187,7 +187,7 @@ bool share_is_local(const struct addr *addr)
 static bool can_share(const struct share *share, const struct watched *watched)
 {
     const struct share_pool *pool = &watched->pool->extra->share;
-    return share != NULL && share->votes != NULL && !pool->never &&
+    return share != NULL && share->votes != NULL && !pool->never && watched->addr.socket == NULL &&
            (pool->always || !share_is_local(&watched->addr.ip));
 }
 

@@ -11,6 +11,7 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
 #include "node/control/traffic/reconnects.h"
+#include "node/control/traffic/socket_reports.h"
 #include "node/control/traffic/verdicts.h"
 #include "node/health/fitness.h"
 #include "proto/codec/json_path.h"
@@ -110,7 +111,8 @@ static void diagnose_connects(const struct sick_endpoints *sick, enum connect_fa
     };
     const struct pool *pool = symptom->node->pool;
     symptom->code = PROBLEM_EndpointUnreachable;
-    symptom->cause = causes[fault];
+    const char *problem = symptom->node->is_socket ? socket_problem(symptom->node) : NULL;
+    symptom->cause = problem != NULL ? problem : causes[fault];
     if (fault < CONNECT_FAULT_TLS && !pool->is_udp && !pool->keeps_port) {
         reconnects_want(sick->reconnects, pool->name, &symptom->addr,
                         time_mono_ms() + sick->hold_ms + 2 * (uint64_t)TICK_MS);
@@ -265,7 +267,7 @@ static bool is_fault_of_node(const struct sick_endpoints *sick, const struct sym
     if (symptom->code == PROBLEM_EndpointUnresolved) {
         return (sick->own_faults & FITNESS_NAMES) != 0;
     }
-    return symptom->code == PROBLEM_EndpointUnreachable &&
+    return symptom->code == PROBLEM_EndpointUnreachable && !symptom->node->is_socket &&
            (sick->own_faults & FITNESS_ENDPOINTS) != 0;
 }
 

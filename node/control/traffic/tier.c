@@ -25,6 +25,7 @@
 #include "node/control/traffic/refused_handshakes.h"
 #include "node/control/traffic/series.h"
 #include "node/control/traffic/sick_endpoints.h"
+#include "node/control/traffic/socket_reports.h"
 #include "node/control/traffic/tops.h"
 #include "node/control/traffic/traffic_int.h"
 #include "node/control/traffic/verdicts.h"
@@ -102,6 +103,7 @@ struct tier {
     json_t *changes; /* of this tick, for failures_outdate */
     struct owner_health *health;
     struct verdicts *verdicts;
+    struct socket_reports *sockets;
     struct sick_endpoints *sick; /* NULL once the node stops */
     struct refusing_route *refusing;
     struct refused_handshakes *handshakes;
@@ -183,6 +185,7 @@ static void tier_tick(void *self, struct control *control)
         if (!control->ops->is_compiling(control)) {
             owner_health_tick(tier->health);
             verdicts_tick(tier->verdicts);
+            socket_reports_tick(tier->sockets);
         }
     }
     reports_expire(&tier->reports, gossip_net_now().mono_ms);
@@ -520,6 +523,7 @@ static void add_problems(const struct tier *tier, const struct object *route, ch
 static void tier_status(const void *self, const struct object *object)
 {
     const struct tier *tier = self;
+    socket_reports_status(tier->sockets, object);
     if (object->kind->descriptor == &skein__route__descriptor) {
         Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
         add_problems(tier, object, &status->problems, &status->n_problems);
@@ -545,6 +549,7 @@ static void tier_explain(const void *self, json_t *explanation)
     const char *kind = route_kind_of_scheme(text_at(explanation, "scheme"));
     const char *id = text_at(explanation, "route");
     verdicts_explain(tier->verdicts, explanation);
+    socket_reports_explain(tier->sockets, explanation);
     json_t *problems = traffic_problems(tier, kind, id);
     if (problems != NULL) {
         failures_mark_endpoints(&tier->reports, kind, id, json_object_get(explanation, "backends"));
@@ -566,6 +571,7 @@ static int tier_new(struct control *control, struct err_info *err UNUSED)
     tier->recent = recent_failures_new(&tier->reports);
     tier->health = owner_health_new(control->routing, &tier->reports);
     tier->verdicts = verdicts_new(control->routing, &tier->reports);
+    tier->sockets = socket_reports_new(control, &tier->reports);
     tier->sick = sick_endpoints_new(control, tier->verdicts);
     tier->handshakes = refused_handshakes_new(control);
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
@@ -589,6 +595,7 @@ static void tier_free(void *self)
     refused_handshakes_free(tier->handshakes);
     owner_health_free(tier->health);
     verdicts_free(tier->verdicts);
+    socket_reports_free(tier->sockets);
     recent_failures_free(tier->recent);
     failures_free(&tier->failing);
     json_decref(tier->changes);

@@ -33,7 +33,7 @@ void exchange_note_sent(struct exchange *exchange, bool reused)
         counter_add(&slot_of(exchange)->reused, 1);
     }
     if (!reused || exchange->log != NULL || exchange->sent_ns != 0 || exchange->queued) {
-        if (exchange->head_sent) {
+        if (exchange->head_sent || exchange->attempt.has_failed) {
             access_note(exchange, ACCESS_ITEM_CAUSE, NULL, 0); /* of the previous attempt */
         }
         exchange->attempt.tls_hint = TLS_HINT_NONE;
@@ -75,7 +75,7 @@ void exchange_note_needs_tls(struct exchange *exchange)
     }
     struct flow_source source = {
         .route = exchange->rule->route, .backend = exchange->backend, .failed = true};
-    flow_source_endpoint(&source, exchange->endpoint, &exchange->attempt);
+    flow_source_endpoint(exchange->worker, &source, exchange->endpoint, &exchange->attempt);
     struct recorder_table *table = recorder_open(&exchange->worker->recorder);
     struct proxy_flow *flow = recorder_flow(table, &source);
     flow->counts.values[FLOW_NEEDS_TLS]++;
@@ -105,7 +105,7 @@ static __attribute__((noinline)) struct proxy_flow *select_flow(const struct exc
     if (exchange->rule != NULL && exchange->rule->forward == NULL) {
         source.route = exchange->rule->route;
         source.backend = exchange->backend;
-        flow_source_endpoint(&source, exchange->endpoint, &exchange->attempt);
+        flow_source_endpoint(exchange->worker, &source, exchange->endpoint, &exchange->attempt);
     }
     struct proxy_flow *flow = recorder_flow(table, &source);
     flow->counts.values[FLOW_ERRORS] += source.failed;

@@ -7,6 +7,7 @@
  * there is no repetition. The budget of the backend bounds how many are repeated.
  */
 #include "node/base/mem.h"
+#include "node/net/socket_endpoint.h"
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/head_protocol.h"
@@ -334,6 +335,12 @@ static __attribute__((noinline)) void connect_failed(struct exchange *exchange,
     const struct attempt_failure failure = {
         .lost = attempt_classify(error), .error = error, .retryable = true};
     spans_end_attempt(exchange, endpoint, 0, attempt_reason(failure.lost));
+    if (endpoint_is_socket(endpoint)) { /* such a connect usually fails immediately */
+        const char *cause = socket_endpoint_error_text(error);
+        access_note(exchange, ACCESS_ITEM_ENDPOINT, endpoint_text(endpoint),
+                    strlen(endpoint_text(endpoint)));
+        access_note(exchange, ACCESS_ITEM_CAUSE, cause, strlen(cause));
+    }
     enum attempt_action action = attempt_failed(&exchange->attempt, &context, &failure);
     place_give_back(exchange->worker, exchange->backend, endpoint);
     if (action == ATTEMPT_RETRY && has_backoff(exchange)) {

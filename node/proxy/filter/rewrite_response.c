@@ -319,9 +319,10 @@ static bool is_service(const struct filter *filter, struct text authority, struc
 {
     struct text port = skip(authority, name_of(authority).len);
     char origin[ADDR_TEXT_MAX];
-    (void)addr_format(exchange_origin(filter->exchange), origin);
-    return is_same(authority, own) || (is_same(name_of(authority), name_of(own)) &&
-                                       (port.len == 0 || equals(port, strrchr(origin, ':'))));
+    const char *own_port = strrchr(addr_format(exchange_origin(filter->exchange), origin), ':');
+    return is_same(authority, own) ||
+           (is_same(name_of(authority), name_of(own)) &&
+            (port.len == 0 || (own_port != NULL && equals(port, own_port))));
 }
 
 /* Whether the authority of a URL is one by which the endpoint knows itself. */
@@ -333,6 +334,9 @@ static bool names_endpoint(const struct filter *filter, struct text authority, s
     if (inner != NULL &&
         (equals(name_of(authority), inner) || is_service(filter, authority, text_of(inner)))) {
         return true;
+    }
+    if (origin->sa.sa_family == AF_UNSPEC) { /* a Unix socket */
+        return equals(authority, SOCKET_HOST) || is_service(filter, authority, host);
     }
     return equals(authority, addr_format(origin, address)) ||
            equals(authority, addr_format_ip(origin, address)) ||

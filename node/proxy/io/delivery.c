@@ -38,7 +38,9 @@ struct delivery delivery_measure(int fd, uint64_t written, uint64_t queued, uint
     uint64_t in_kernel = io_unacknowledged(fd);
     struct tcp_info info = {0};
     socklen_t len = sizeof(info);
-    (void)getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len); /* else progress counts as recent */
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
+        in_kernel = 0; /* a Unix socket puts its output into the peer's queue */
+    }
     in_kernel -= in_kernel != 0 && awaits_fin_ack(info.tcpi_state);
     in_kernel = MIN(in_kernel, written); /* `written` may lack a PROXY header or a handshake */
     result.delivered -= in_kernel;

@@ -7,6 +7,7 @@
 #include "node/base/crash_subject.h"
 #include "node/base/timesrc.h"
 #include "node/net/loop.h"
+#include "node/proxy/io/backlog.h"
 #include "node/proxy/io/sock_tls.h"
 
 enum {
@@ -283,6 +284,7 @@ void io_loop_stop(struct io_loop *io)
     uv_close((uv_handle_t *)&io->after_poll, NULL);
     uv_close((uv_handle_t *)&io->busy, NULL);
     uv_close((uv_handle_t *)&io->ticker, NULL);
+    backlog_stop(io);
     mailbox_close(&io->box, on_box_closed);
 }
 

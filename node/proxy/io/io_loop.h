@@ -64,6 +64,7 @@ struct io_loop {
     struct mailbox box;
     atomic_bool has_mail; /* only a hint to return to libuv early */
     struct handshake_thread handshakes;
+    struct backlog *backlog; /* NULL until a Unix socket has been full */
 };
 
 /* A worker begins with its loop. Below node/proxy/worker the rest of it is opaque. */

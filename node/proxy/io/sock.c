@@ -3,6 +3,7 @@
  */
 #include "node/proxy/io/sock.h"
 
+#include "node/proxy/io/backlog.h"
 #include "node/proxy/io/direct.h"
 #include "node/proxy/io/io_loop.h"
 #include "node/proxy/io/sock_tls.h"
@@ -100,6 +101,31 @@ int sock_connect(struct sock *sock, struct worker *worker, const struct sock_ops
     }
     sock_init(sock, worker, ops, fd);
     sock->connecting = true;
+    return 0;
+}
+
+static void on_dialed(void *owner, int error)
+{
+    struct sock *sock = owner;
+    sock->writing = false;
+    if (error != 0) {
+        sock_fail(sock, error);
+    }
+    sock_mark_dirty(sock);
+}
+
+/* While the connect waits, `writing` holds the output back, and with it the start of watching. */
+int sock_connect_unix(struct sock *sock, struct worker *worker, const struct sock_ops *ops,
+                      const struct endpoint_addr *addr)
+{
+    int fd = -1;
+    int error = backlog_dial(io_loop_of(worker), addr, on_dialed, sock, &fd);
+    if (error != 0 && error != EINPROGRESS) {
+        return error;
+    }
+    sock_init(sock, worker, ops, fd);
+    sock->connecting = true;
+    sock->writing = error == EINPROGRESS;
     return 0;
 }
 
@@ -734,6 +760,9 @@ void sock_close(struct sock *sock)
     sock_unlist(sock);
     if (sock->watched) {
         poller_remove(&io->poller, sock->fd, &sock->item);
+    }
+    if (UNLIKELY(sock->writing)) {
+        backlog_cancel(io, sock->fd);
     }
     if (io->reading == sock) {
         io->reading = NULL;

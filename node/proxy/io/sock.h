@@ -1,5 +1,5 @@
 /*
- * One TCP connection of a worker: staged writes, one send per event, back-pressure by callbacks.
+ * One stream connection of a worker: staged writes, one send per event, back-pressure by callbacks.
  *
  * Writes never fail and never call back: bytes are staged, and when the event that is being handled
  * is over, worker_settle sends what was staged in one call. Large pieces go straight to the kernel
@@ -21,6 +21,7 @@
 #include "node/proxy/io/delivery.h"
 #include "node/proxy/io/poller.h"
 
+struct endpoint_addr;
 struct io_loop;
 struct sock;
 struct sock_tls;
@@ -104,8 +105,8 @@ enum sock_dial_mode {
     SOCK_DIAL_WITH_DATA, /* data follows immediately and carries the handshake's last ACK */
 };
 
-/* Opens a non-blocking socket and starts to connect it. Every outgoing connection of the data plane
- * begins here. Returns 0, or an errno and leaves *ret_fd unchanged. */
+/* Opens a non-blocking socket and starts to connect it. Every outgoing TCP connection of the data
+ * plane begins here. Returns 0, or an errno and leaves *ret_fd unchanged. */
 MUST_CHECK int sock_dial(const struct addr *addr, enum sock_dial_mode mode, int *ret_fd);
 
 /* The kernel's default of two hours outlasts timeouts.tunnel and most NAT entries. */
@@ -121,6 +122,9 @@ void sock_forget_after_close(int fd);
 /* Begin a connect; bytes may be staged at once. Returns 0, or an errno and nothing is held. */
 int sock_connect(struct sock *sock, struct worker *worker, const struct sock_ops *ops,
                  const struct addr *addr);
+/* The same for a Unix socket. The connect waits while its listen queue is full. */
+int sock_connect_unix(struct sock *sock, struct worker *worker, const struct sock_ops *ops,
+                      const struct endpoint_addr *addr);
 
 /* Read what is there now, once, without the loop; on_data may be called. For a fresh socket. */
 void sock_read_now(struct sock *sock);

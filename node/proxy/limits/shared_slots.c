@@ -65,7 +65,7 @@ void shared_slots_on_wait(const struct endpoint_set *set)
 {
     for (uint32_t i = 0; i < set->count; i++) {
         struct endpoint_lease *lease = lease_of(set->entries[i].endpoint);
-        if (!atomic_load(&lease->is_short)) {
+        if (lease != NULL && !atomic_load(&lease->is_short)) {
             notify(lease);
         }
     }
@@ -232,6 +232,9 @@ void shared_slots_update(const struct endpoint_set *old, const struct endpoint_s
     bool is_shared = set != NULL && set->policy.shared_limit;
     for (uint32_t i = 0; old->policy.shared_limit && i < old->count; i++) {
         struct endpoint *endpoint = old->entries[i].endpoint;
+        if (endpoint_is_socket(endpoint)) {
+            continue;
+        }
         struct shared_entry *entry = find_entry(slots, lease_of(endpoint)->key);
         bool stays = set != NULL && set_find_endpoint(set, endpoint) != NULL;
         if (entry != NULL && entry->endpoint == endpoint && !(stays && is_shared)) {
@@ -239,7 +242,10 @@ void shared_slots_update(const struct endpoint_set *old, const struct endpoint_s
         }
     }
     for (uint32_t i = 0; is_shared && i < set->count; i++) {
-        attach(slots, set, set->entries[i].endpoint);
+        /* The same path on two machines is two servers, so each node has the whole limit. */
+        if (!endpoint_is_socket(set->entries[i].endpoint)) {
+            attach(slots, set, set->entries[i].endpoint);
+        }
     }
 }
 

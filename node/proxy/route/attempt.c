@@ -221,6 +221,15 @@ static bool awaits_restart(const struct attempt *attempt, const struct attempt_c
            (attempt->held_until_ms == 0 || context->now_ms < attempt->held_until_ms);
 }
 
+/* Whether the node has no such socket, or may not use it. A Backend may list the sockets of many
+ * machines, so this uses up neither retries nor budget. */
+static bool lacks_socket(const struct endpoint *endpoint, const struct attempt_failure *failure)
+{
+    return endpoint_is_socket(endpoint) && failure->lost == LOST_CONNECT &&
+           failure->error != ECONNREFUSED && failure->error != EPIPE &&
+           failure->error != ECONNRESET;
+}
+
 enum attempt_action attempt_failed(struct attempt *attempt, const struct attempt_context *context,
                                    const struct attempt_failure *failure)
 {
@@ -232,6 +241,12 @@ enum attempt_action attempt_failed(struct attempt *attempt, const struct attempt
     attempt->failed_addr = context->endpoint->addr;
     record(context, failure);
     attempt->owners_lost += failure->lost == LOST_OWNER;
+    if (lacks_socket(context->endpoint, failure) && failure->retryable &&
+        attempt->tried_count + 1 < ATTEMPTS_MAX && !awaits_restart(attempt, context) &&
+        backend_endpoints(context->backend)->count > attempt->tried_count + 1) {
+        attempt_exclude(attempt, context->endpoint);
+        return ATTEMPT_RETRY;
+    }
     bool allowed = failure->retryable && (attempt->retry_on & policy->retry_on) != 0 &&
                    attempt->owners_lost < OWNERS_LOST_MAX && !awaits_restart(attempt, context);
     /* An endpoint that shuts down displaces many requests together and then refuses connections. */

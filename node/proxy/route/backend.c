@@ -237,11 +237,13 @@ static struct endpoint *entry_endpoint(const struct endpoint_set *old,
                                        const struct proxy_endpoint *from, size_t slot_count)
 {
     const struct set_entry *found = set_find_addr(old, &from->addr);
-    if (found == NULL) {
+    /* The connections of a socket were verified under its grant, so they end with that. */
+    if (found == NULL || (from->addr.socket != NULL &&
+                          strcmp(from->addr.grant, endpoint_addr_of(found->endpoint).grant) != 0)) {
         struct endpoint *endpoint = endpoint_new(&from->addr, slot_count);
         atomic_init(&endpoint->flags, from->down ? ENDPOINT_DOWN : 0);
         atomic_init(&endpoint->is_pending, from->pending);
-        if (old->count != 0) {
+        if (old->count != 0 && found == NULL) {
             endpoint_ramp(endpoint, time_mono_ms()); /* it joins others, who are warm */
         }
         return endpoint;
@@ -333,7 +335,8 @@ static void mark_changes(struct catalog *catalog, const struct endpoint_set *old
     }
     for (uint32_t i = 0; i < old->count; i++) {
         struct endpoint *endpoint = old->entries[i].endpoint;
-        if (set_find_endpoint(set, endpoint) == NULL) {
+        const struct set_entry *kept = set_find_endpoint(set, endpoint);
+        if (kept == NULL || kept->endpoint != endpoint) {
             (void)atomic_fetch_or_explicit(&endpoint->flags, ENDPOINT_REMOVED,
                                            memory_order_relaxed);
             catalog_endpoint_gone(catalog, endpoint);

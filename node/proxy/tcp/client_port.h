@@ -32,10 +32,10 @@ static inline uint16_t backend_port_for(struct backend *backend, const struct en
 static inline const char *endpoint_text_with_port(const struct endpoint *endpoint, uint16_t port,
                                                   char out[ADDR_TEXT_MAX])
 {
-    if (endpoint == NULL || port == 0) {
+    if (endpoint == NULL || (port == 0 && !endpoint_is_socket(endpoint))) {
         return NULL;
     }
-    if (port == addr_port(&endpoint->addr)) {
+    if (port == addr_port(&endpoint->addr) || port == 0) {
         return endpoint_text(endpoint);
     }
     struct addr addr = endpoint->addr;

@@ -5,6 +5,7 @@
 #include "node/proxy/tcp/tcp_int.h"
 
 #include "node/base/mem.h"
+#include "node/proxy/io/backlog.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/limits/rate_limits.h"
 #include "node/proxy/log/access_log.h"
@@ -91,6 +92,8 @@ void tcp_side_close(struct tcp *tcp, struct tcp_side *side, bool reset)
     }
     if (side->watched) {
         poller_remove(&tcp->worker->io.poller, side->fd, &side->item);
+    } else if (side->waits_for_room) {
+        backlog_cancel(&tcp->worker->io, side->fd);
     }
     if (UNLIKELY(reset)) {
         io_reset_on_close(side->fd);

@@ -40,7 +40,7 @@ static void record_flow(struct worker *worker, const struct tcp_rule *rule,
                                  .udp_route = traffic->udp_route,
                                  .failed = traffic->is_ended &&
                                            reason_row(traffic->failure)->status >= 500};
-    flow_source_endpoint(&source, traffic->endpoint, traffic->attempt);
+    flow_source_endpoint(worker, &source, traffic->endpoint, traffic->attempt);
     struct recorder_table *table = recorder_open(&worker->recorder);
     struct proxy_flow *flow = recorder_flow(table, &source);
     flow->counts.values[FLOW_REQUESTS] += traffic->is_ended;

@@ -3,6 +3,7 @@
  * tcp.h.
  */
 #include "node/base/log.h"
+#include "node/proxy/io/backlog.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/forwarding.h"
 #include "node/proxy/route/hold.h"
@@ -309,12 +310,35 @@ static bool leads_back(const struct tcp *tcp, const struct addr *addr)
     return same;
 }
 
+static void on_dialed(void *owner, int error)
+{
+    struct tcp *tcp = owner;
+    if (error == 0) {
+        error = tcp_open(tcp);
+    }
+    if (error != 0) {
+        tcp_connect_failed(tcp, attempt_classify(error), error);
+    }
+}
+
+static __attribute__((noinline)) int connect_socket(struct tcp *tcp)
+{
+    const struct endpoint_addr addr = endpoint_addr_of(tcp->endpoint);
+    int error = backlog_dial(&tcp->worker->io, &addr, on_dialed, tcp, &tcp->upstream.fd);
+    tcp->upstream.waits_for_room = true;
+    if (error != EINPROGRESS) {
+        return error != 0 ? error : tcp_open(tcp);
+    }
+    worker_deadline(tcp->worker, &tcp->timer, tcp->timeouts.connect_ms);
+    return 0;
+}
+
 /* Begin a connect to the endpoint at which it has a place. Returns 0 or an errno. */
 static int tcp_connect(struct tcp *tcp)
 {
     /* This is the port that the client really reached, whatever a PROXY header says. */
     tcp->endpoint_port = backend_port_for(tcp->backend, tcp->endpoint, tcp->acceptor->port);
-    if (UNLIKELY(tcp->endpoint_port == 0)) {
+    if (UNLIKELY(tcp->endpoint_port == 0) && !endpoint_is_socket(tcp->endpoint)) {
         tcp_fail(tcp, REASON_NO_ENDPOINT);
         return 0;
     }
@@ -326,6 +350,9 @@ static int tcp_connect(struct tcp *tcp)
     if (backend_endpoints(tcp->backend)->count > 1 && !tcp->forwarded &&
         !backend_keeps_port(tcp->backend)) {
         response_watch_begin(&tcp->watch, tcp->endpoint, true, worker_now(tcp->worker));
+    }
+    if (UNLIKELY(tcp->endpoint_port == 0)) {
+        return connect_socket(tcp);
     }
     if (leads_back(tcp, &addr)) {
         return ECONNREFUSED;

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/trace/span_encode.h"
 
+#include "node/base/endpoint_addr.h"
 #include "node/base/mem.h"
 #include "node/base/uninitialized.h"
 #include "node/base/url.h"
@@ -274,8 +275,13 @@ static void describe_client(struct span_builder *builder)
     span_bytes endpoint = texts[SPAN_TEXT_PEER];
     const uint8_t *colon = memrchr(endpoint.data, ':', endpoint.len);
     size_t address_len = colon != NULL ? (size_t)(colon - endpoint.data) : endpoint.len;
-    add_text(attributes, LITERAL("server.address"),
-             without_brackets(bytes_of(endpoint.data, address_len)));
+    span_bytes address = without_brackets(bytes_of(endpoint.data, address_len));
+    size_t scheme_len = strlen(SOCKET_SCHEME);
+    if (record->port == 0 && endpoint.len > scheme_len) {
+        address = bytes_of(endpoint.data + scheme_len, endpoint.len - scheme_len);
+        endpoint = LITERAL(SOCKET_HOST);
+    }
+    add_text(attributes, LITERAL("server.address"), address);
     size_t len =
         append(builder->url, 0, record->is_secure ? LITERAL("https://") : LITERAL("http://"));
     len = append(builder->url, len, endpoint);

@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/api/proxy_failures.h"
+#include "node/proxy/io/backlog.h"
 #include "node/proxy/io/poller.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/balance.h"
@@ -173,8 +174,10 @@ static void begin(struct exchange *exchange)
     }
     struct race *race = mem_new(sizeof(*race));
     int fd = -1;
-    if (sock_dial(&endpoint->addr, SOCK_DIAL_NODELAY, &fd) != 0 ||
-        !poller_add(&worker->io.poller, fd, &race->item, true)) {
+    const struct endpoint_addr addr = endpoint_addr_of(endpoint);
+    int error = addr.socket != NULL ? backlog_dial(&worker->io, &addr, NULL, NULL, &fd)
+                                    : sock_dial(&addr.ip, SOCK_DIAL_NODELAY, &fd);
+    if (error != 0 || !poller_add(&worker->io.poller, fd, &race->item, true)) {
         if (fd >= 0) {
             (void)close(fd); /* nothing was written to it */
         }

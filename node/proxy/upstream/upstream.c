@@ -102,6 +102,9 @@ static void on_closed(struct sock *sock)
 
 uint64_t upstream_acknowledged(const struct upstream *up)
 {
+    if (endpoint_is_socket(up->endpoint)) {
+        return UINT64_MAX; /* there are no acknowledgements, and a write after a close fails */
+    }
     uint64_t unacknowledged = io_unacknowledged(up->sock.fd);
     return unacknowledged <= up->sock.sent ? up->sock.sent - unacknowledged : UINT64_MAX;
 }

@@ -217,6 +217,13 @@ void upstream_spare(struct worker *worker, struct endpoint *endpoint, int fd)
     upool_put(up);
 }
 
+static int connect_socket(struct upstream *up, struct worker *worker,
+                          const struct endpoint *endpoint)
+{
+    const struct endpoint_addr addr = endpoint_addr_of(endpoint);
+    return sock_connect_unix(&up->sock, worker, &upstream_sock_ops, &addr);
+}
+
 /* The PROXY header goes in clear, before the handshake. */
 struct upstream *upstream_open(struct exchange *exchange, struct endpoint *endpoint, int *ret_error)
 {
@@ -224,7 +231,9 @@ struct upstream *upstream_open(struct exchange *exchange, struct endpoint *endpo
     struct worker *worker = exchange->worker;
     struct upstream *up = pool_take(&worker->upstream_pool);
     memset(up, 0, sizeof(*up));
-    int error = sock_connect(&up->sock, worker, &upstream_sock_ops, &endpoint->addr);
+    int error = UNLIKELY(endpoint_is_socket(endpoint))
+                    ? connect_socket(up, worker, endpoint)
+                    : sock_connect(&up->sock, worker, &upstream_sock_ops, &endpoint->addr);
     if (error != 0) {
         pool_put(&worker->upstream_pool, up);
         *ret_error = error;

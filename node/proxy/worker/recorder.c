@@ -5,7 +5,9 @@
 
 #include "node/base/hash.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/route/backend.h"
 #include "node/proxy/tcp/tcp_rule.h"
+#include "node/proxy/worker/worker.h"
 
 #include <sys/mman.h>
 
@@ -68,7 +70,11 @@ struct proxy_flow *recorder_flow(struct recorder_table *table, const struct flow
                                        : "Route",
                    '\t');
     end = put_part(end, source->backend != NULL ? source->backend->name : "", '\t');
-    end = put_part(end, source->endpoint != NULL ? addr_format(source->endpoint, address) : "", 0);
+    const char *endpoint = source->socket;
+    if (endpoint == NULL) {
+        endpoint = source->endpoint != NULL ? addr_format(source->endpoint, address) : "";
+    }
+    end = put_part(end, endpoint, 0);
     table->used.key_bytes += (size_t)(end - key);
 
     struct recorder_entry **head = &table->index[id >> (64 - RECORDER_INDEX_BITS)];
@@ -79,15 +85,36 @@ struct proxy_flow *recorder_flow(struct recorder_table *table, const struct flow
     return &entry->flow;
 }
 
-void flow_source_endpoint(struct flow_source *source, const struct endpoint *endpoint,
-                          const struct attempt *attempt)
+/* An attempt keeps no reference to its failed endpoint. The result is "" if that has been removed.
+ */
+static const char *find_socket(struct worker *worker, const struct backend *backend,
+                               uint64_t identity)
+{
+    worker_online(worker);
+    const struct endpoint_set *set = backend != NULL ? backend_endpoints(backend) : NULL;
+    for (uint32_t i = 0; set != NULL && i < set->count; i++) {
+        if (set->entries[i].endpoint->identity == identity) {
+            return endpoint_text(set->entries[i].endpoint);
+        }
+    }
+    return "";
+}
+
+void flow_source_endpoint(struct worker *worker, struct flow_source *source,
+                          const struct endpoint *endpoint, const struct attempt *attempt)
 {
     if (endpoint != NULL) {
         source->endpoint = &endpoint->addr;
         source->endpoint_identity = endpoint->identity;
+        if (UNLIKELY(endpoint_is_socket(endpoint))) {
+            source->socket = endpoint_text(endpoint);
+        }
     } else if (attempt->has_failed && attempt->failure != REASON_NONE) {
         source->endpoint = &attempt->failed_addr;
         source->endpoint_identity = attempt->failed_identity;
+        if (attempt->failed_addr.sa.sa_family == AF_UNSPEC) {
+            source->socket = find_socket(worker, source->backend, attempt->failed_identity);
+        }
     }
 }
 

@@ -71,6 +71,7 @@ struct flow_source {
     const struct route *route;
     const struct backend *backend;
     const struct addr *endpoint;
+    const char *socket; /* replaces `endpoint` */
     uint64_t endpoint_identity;
     bool tcp_route;
     bool udp_route;
@@ -111,8 +112,8 @@ static inline struct proxy_flow *recorder_find(struct recorder_table *table, uin
 struct proxy_flow *recorder_flow(struct recorder_table *table, const struct flow_source *source);
 
 /* Sets the endpoint of a source: the one in use, or else the last one that failed. */
-void flow_source_endpoint(struct flow_source *source, const struct endpoint *endpoint,
-                          const struct attempt *attempt);
+void flow_source_endpoint(struct worker *worker, struct flow_source *source,
+                          const struct endpoint *endpoint, const struct attempt *attempt);
 
 /* Finds the counts of a host. It adds them for a watched host, and with `is_refusal` for any host
  * while there is room. Otherwise it returns NULL. */

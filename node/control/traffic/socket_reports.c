@@ -1,0 +1,258 @@
+/*
+ * Publishes and shows the errors of Unix sockets.
+ */
+#include "node/control/traffic/socket_reports.h"
+
+#include "admin/server/show.h"
+#include "node/base/mem.h"
+#include "node/control/config/settings.h"
+#include "node/control/module/control.h"
+#include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_int.h"
+#include "node/control/status/status.h"
+#include "node/control/traffic/reports.h"
+#include "node/net/socket_endpoint.h"
+#include "node/proxy/api/proxy_verdicts.h"
+#include "proto/codec/json_path.h"
+
+#include <stdio.h>
+
+enum {
+    INSPECTIONS_PER_TICK = 256,
+    REPORTED_MAX = 1024,
+    NODES_NAMED_MAX = 8,
+    SOCKETS_SHOWN_MAX = 4,     /* in the status of a Backend */
+    SOCKETS_EXAMINED_MAX = 64, /* for that status */
+    LOG_BURST = 20,
+    SUBJECT_MAX = OBJECT_ID_MAX + 16,
+};
+
+struct socket_reports {
+    struct control *control;
+    struct reports *reports;
+    json_t *reported; /* endpoint id -> text */
+    json_t *previous; /* during a tick: the reports of the endpoints that it has not met yet */
+    size_t position;  /* of the tick among the sockets */
+    size_t first;     /* the first position that the tick inspects */
+    struct log_limit log;
+};
+
+struct socket_reports *socket_reports_new(struct control *control, struct reports *reports)
+{
+    struct socket_reports *sockets = mem_new(sizeof(*sockets));
+    *sockets =
+        (struct socket_reports){.control = control, .reports = reports, .reported = json_object()};
+    return sockets;
+}
+
+void socket_reports_free(struct socket_reports *sockets)
+{
+    json_decref(sockets->reported);
+    mem_free(sockets);
+}
+
+static const char *subject_of(const char *id, char out[SUBJECT_MAX])
+{
+    (void)snprintf(out, SUBJECT_MAX, "%s\tSocket", id);
+    return out;
+}
+
+/* Each folder has two numbers: for its path in the settings, and for its real location. */
+static const char *folder_subject(size_t idx, char out[SUBJECT_MAX])
+{
+    (void)snprintf(out, SUBJECT_MAX, "%zu\tSocketFolder", idx);
+    return out;
+}
+
+/* ---- reporting ---- */
+
+/* Only a connect shows whether a process listens, so that comes from requests and probes. */
+const char *socket_problem(const struct endpoint_node *node)
+{
+    const struct endpoint_addr addr = node_addr(node);
+    int error = socket_endpoint_inspect(&addr);
+    if (error == 0 && node->pool->backend != NULL &&
+        backend_connect_fault(node->pool->backend, &addr) == CONNECT_FAULT_REFUSED) {
+        error = ECONNREFUSED;
+    }
+    return error != 0 ? socket_endpoint_error_text(error) : NULL;
+}
+
+static void log_change(struct socket_reports *sockets, const char *id, const char *problem)
+{
+    uint32_t left_out = 0;
+    if (!log_limit_pass(&sockets->log, LOG_BURST, &left_out)) {
+        return;
+    }
+    if (problem[0] != '\0') {
+        log_warn("a Unix socket cannot be used", "endpoint=%s reason=\"%s\" more=%u", id, problem,
+                 left_out);
+    } else {
+        log_info("a Unix socket can be used again", "endpoint=%s more=%u", id, left_out);
+    }
+}
+
+static void visit_socket(void *arg, const struct endpoint_node *node)
+{
+    struct socket_reports *sockets = arg;
+    size_t position = sockets->position++;
+    const char *before = text_of(json_object_get(sockets->previous, node->id));
+    const char *now = before;
+    if (position >= sockets->first && position < sockets->first + INSPECTIONS_PER_TICK) {
+        now = socket_problem(node);
+        now = now != NULL ? now : "";
+    }
+    size_t count = json_object_size(sockets->reported) + json_object_size(sockets->previous);
+    if (strcmp(now, before) != 0) {
+        char subject[SUBJECT_MAX];
+        if ((before[0] == '\0' && count >= REPORTED_MAX) ||
+            !reports_publish(sockets->reports, subject_of(node->id, subject), now)) {
+            now = before;
+        } else {
+            log_change(sockets, node->id, now);
+        }
+    }
+    if (now[0] != '\0') {
+        (void)json_object_set_new(sockets->reported, node->id, json_string(now));
+    }
+    (void)json_object_del(sockets->previous, node->id);
+}
+
+void socket_reports_tick(struct socket_reports *sockets)
+{
+    char subject[SUBJECT_MAX];
+    const struct text_list *folders = &sockets->control->settings->socket_folders;
+    for (size_t i = 0; i < folders->count; i++) { /* the next tick repeats a failed one */
+        char real[PATH_MAX];
+        (void)reports_publish(sockets->reports, folder_subject(2 * i, subject), folders->items[i]);
+        if (socket_folder_location(folders->items[i], real) &&
+            strcmp(real, folders->items[i]) != 0) {
+            (void)reports_publish(sockets->reports, folder_subject(2 * i + 1, subject), real);
+        }
+    }
+    sockets->previous = sockets->reported;
+    sockets->reported = json_object();
+    sockets->position = 0;
+    egress_each_served_socket(sockets->control->routing, visit_socket, sockets);
+    sockets->first += INSPECTIONS_PER_TICK;
+    if (sockets->first >= sockets->position) {
+        sockets->first = 0;
+    }
+    for (void *at = json_object_iter(sockets->previous); at != NULL;
+         at = json_object_iter_next(sockets->previous, at)) {
+        /* A removal always fits. */
+        (void)reports_publish(sockets->reports, subject_of(json_object_iter_key(at), subject), "");
+    }
+    json_decref(sockets->previous);
+    sockets->previous = NULL;
+}
+
+/* ---- showing ---- */
+
+/* This node cannot follow the links of another machine, but that one is everywhere. */
+static const char *without_var(const char *path)
+{
+    return socket_path_is_within(path, "/var/run", strlen("/var/run")) ? path + strlen("/var")
+                                                                       : path;
+}
+
+static bool some_node_allows(const struct socket_reports *sockets, const char *address)
+{
+    const char *path = without_var(socket_path_of(address));
+    bool is_allowed = false;
+    for (size_t i = 0; i < 2 * (size_t)SOCKET_FOLDERS_MAX && !is_allowed; i++) {
+        char subject[SUBJECT_MAX];
+        json_t *folders = reports_about(sockets->reports, folder_subject(i, subject));
+        for (void *at = json_object_iter(folders); at != NULL;
+             at = json_object_iter_next(folders, at)) {
+            const char *folder = without_var(json_object_iter_key(at));
+            is_allowed |= socket_path_is_within(path, folder, strlen(folder));
+        }
+        json_decref(folders);
+    }
+    const struct endpoint_addr addr = {.socket = address, .grant = SOCKET_GRANT_ALL};
+    return is_allowed || socket_endpoint_inspect(&addr) != SOCKET_NOT_ALLOWED;
+}
+
+static json_t *describe(const char *address, const json_t *nodes, const char *problem)
+{
+    char names[NODES_NAMED_MAX * (NAME_MAX_BYTES + 2) + 1] = "";
+    size_t count = json_array_size(nodes);
+    for (size_t i = 0; i < MIN(count, (size_t)NODES_NAMED_MAX); i++) {
+        size_t len = strlen(names);
+        (void)snprintf(names + len, sizeof(names) - len, "%s%.*s", i > 0 ? ", " : "",
+                       NAME_MAX_BYTES, text_of(json_array_get(nodes, i)));
+    }
+    return json_sprintf("%s cannot be used on %s%s: %s", address, names,
+                        count > NODES_NAMED_MAX ? " and other nodes" : "", problem);
+}
+
+/* Appends sentences to `texts`. The address policy reports its denials itself. */
+static void add_texts(const struct socket_reports *sockets, const struct endpoint_node *node,
+                      json_t *texts)
+{
+    if (node == NULL || !node->is_socket || !egress_allows_any(node)) {
+        return;
+    }
+    const char *address = node_addr(node).socket;
+    if (!some_node_allows(sockets, address)) {
+        (void)json_array_append_new(
+            texts, json_sprintf("no node allows %s; add its folder to node.socketFolders in the "
+                                "settings of each node that has the socket",
+                                address));
+        return;
+    }
+    char subject[SUBJECT_MAX];
+    json_t *found = reports_about(sockets->reports, subject_of(node->id, subject));
+    const char *problem;
+    json_t *nodes;
+    json_object_foreach(found, problem, nodes)
+    {
+        (void)json_array_append_new(texts, describe(address, nodes, problem));
+    }
+    json_decref(found);
+}
+
+void socket_reports_status(const struct socket_reports *sockets, const struct object *object)
+{
+    const struct routing *routing = sockets->control->routing;
+    const struct pool *pool =
+        kind_is_backend(object->kind) ? pool_named(routing, object->id) : NULL;
+    bool is_socket =
+        kind_is_endpoint(object->kind) && socket_path_of(endpoint_spec(object)->address) != NULL;
+    if (!is_socket && (pool == NULL || !pool->had_sockets)) {
+        return;
+    }
+    json_t *texts = json_array();
+    if (is_socket) {
+        add_texts(sockets, endpoint_find(routing, object->id), texts);
+    }
+    size_t examined = 0;
+    for (const struct endpoint_node *node = pool != NULL ? pool_endpoints(pool) : NULL;
+         node != NULL && examined < SOCKETS_EXAMINED_MAX &&
+         json_array_size(texts) < SOCKETS_SHOWN_MAX;
+         node = node->next) {
+        examined += node->is_socket;
+        add_texts(sockets, node, texts);
+    }
+    for (size_t i = 0; i < json_array_size(texts); i++) {
+        status_warn(object, mem_strdup(text_of(json_array_get(texts, i))));
+    }
+    json_decref(texts);
+}
+
+void socket_reports_explain(const struct socket_reports *sockets, json_t *explanation)
+{
+    const json_t *backends = json_object_get(explanation, "backends");
+    for (size_t i = 0; i < json_array_size(backends); i++) {
+        const json_t *backend = json_array_get(backends, i);
+        const json_t *endpoints = json_object_get(backend, "endpoints");
+        for (size_t j = 0; j < json_array_size(endpoints); j++) {
+            char *id = mem_printf("%s/%s", text_at(backend, "backend"),
+                                  text_at(json_array_get(endpoints, j), "address"));
+            add_texts(sockets, endpoint_find(sockets->control->routing, id),
+                      json_object_get(explanation, "steps"));
+            mem_free(id);
+        }
+    }
+}
