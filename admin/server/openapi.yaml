@@ -961,8 +961,9 @@ schemas:
     required: [address, outcome, resolved]
     properties:
       address: {type: string, description: The address in its canonical form.}
-      outcome: {type: string, enum: [Passed, Failed, Denied, Skipped],
-        description: Denied means by the endpoint address policy. Skipped means that no probe could be made.}
+      outcome: {type: string, enum: [Passed, Failed, Denied, Skipped, Elsewhere],
+        description: Denied means by the endpoint address policy. Skipped means that no probe could be made.
+          Elsewhere means a Unix socket whose folder the node does not allow.}
       message: {type: string, description: Why the address has not passed.}
       resolved: {type: array, items: {type: string}, description: The IP addresses and ports that were probed.}
   AgentRenewal:

@@ -32,7 +32,8 @@ enum kernel_file_report {
       "the node holds no virtual address and runs no command")                                     \
     X(PROCESS, "/proc/self/stat", NULL, LOG,                                                       \
       "the node reports neither its memory nor its threads")                                       \
-    X(DESCRIPTORS, "/proc/self/fd", NULL, LOG, "the metric process_open_fds is left out")          \
+    X(DESCRIPTORS, "/proc/self/fd", NULL, LOG,                                                     \
+      "Unix sockets cannot be endpoints, and the metric process_open_fds is left out")             \
     X(POLLED, "/proc/self/fdinfo", NULL, LOG, "the connections of a hung worker stay open")        \
     X(THREADS, "/proc/self/task", NULL, STATUS,                                                    \
       "the node needs three times as long to detect a hung thread, and blames no route for it")    \

@@ -4,6 +4,7 @@
 #include "node/net/socket_endpoint.h"
 
 #include "node/base/check.h"
+#include "node/base/kernel_file.h"
 
 #include <fcntl.h>
 #include <stdio.h>
@@ -33,7 +34,7 @@ void socket_endpoint_configure(char *const *folders, size_t folder_count, const 
 
 static void fd_path(int fd, char out[FD_PATH_MAX])
 {
-    (void)snprintf(out, FD_PATH_MAX, "/proc/self/fd/%d", fd);
+    (void)snprintf(out, FD_PATH_MAX, "%s/%d", kernel_file_path(KERNEL_FILE_DESCRIPTORS), fd);
 }
 
 static bool read_link(int folder, const char *name, char out[PATH_MAX])

@@ -102,10 +102,20 @@ static void read_address(struct staging *staging, const json_t *nodes, size_t in
     const char *address = text_of(json_array_get(staging->plan->addresses, index));
     json_t *causes = json_object();
     bool has_failed = false;
+    bool has_passed = false;
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *results = json_object_get(json_array_get(nodes, i), "results");
+        has_passed |= text_at_is(json_array_get(results, index), "outcome", "Passed");
+    }
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *node = json_array_get(nodes, i);
         const json_t *result = json_array_get(json_object_get(node, "results"), index);
-        if (text_at_is(node, "state", "Probed") && !text_at_is(result, "outcome", "Passed")) {
+        if (has_passed && text_at_is(result, "outcome", "Elsewhere")) {
+            note_once(staging,
+                      mem_printf("warning: node %s will not use %s: %s", text_at(node, "name"),
+                                 address, text_at(result, "message")));
+        } else if (text_at_is(node, "state", "Probed") &&
+                   !text_at_is(result, "outcome", "Passed")) {
             add_cause(causes, text_at(result, "message"), node);
             has_failed |= text_at_is(result, "outcome", "Failed");
             staging->is_denied |= text_at_is(result, "outcome", "Denied");

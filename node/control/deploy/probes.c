@@ -231,7 +231,7 @@ static void add_targets(struct probe_run *run, const struct pool *pool, size_t i
     mem_free(authority);
 }
 
-/* A node that does not allow the folder never uses the socket, so it has no result. */
+/* A node that does not allow the folder never uses the socket, so it makes no probe. */
 static void add_socket(struct probe_run *run, const struct pool *pool, size_t index)
 {
     const struct endpoint_node node = {.pool = unconst(pool),
@@ -239,7 +239,7 @@ static void add_socket(struct probe_run *run, const struct pool *pool, size_t in
     const struct endpoint_addr addr = {.socket = run->request->addresses[index],
                                        .grant = egress_socket_grant(&node)};
     if (egress_allows(&node, &addr) && socket_endpoint_inspect(&addr) == SOCKET_NOT_ALLOWED) {
-        set_outcome(run, index, OUTCOME(Skipped), NULL,
+        set_outcome(run, index, OUTCOME(Elsewhere), NULL,
                     socket_endpoint_error_text(SOCKET_NOT_ALLOWED));
     } else {
         add_targets(run, pool, index, &addr, NULL);

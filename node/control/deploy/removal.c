@@ -67,6 +67,7 @@ static void find_unreachable(const struct removal_round *round, const struct rpc
                              size_t count, bool ret_unreachable[BATCH_MAX])
 {
     size_t failures[BATCH_MAX] = {0};
+    size_t abstentions[BATCH_MAX] = {0};
     size_t witnesses = 0; /* includes the members that have not responded */
     for (size_t i = 0; i < count; i++) {
         Skein__Deploy__ProbeResponse *response = probes_read(&results[i], round->count);
@@ -79,11 +80,13 @@ static void find_unreachable(const struct removal_round *round, const struct rpc
             failures[at] +=
                 response->results[at]->outcome == SKEIN__DEPLOY__PROBE_RESULT__OUTCOME__Failed &&
                 !response->results[at]->any_passed;
+            abstentions[at] +=
+                response->results[at]->outcome == SKEIN__DEPLOY__PROBE_RESULT__OUTCOME__Elsewhere;
         }
         skein__deploy__probe_response__free_unpacked(response, NULL);
     }
     for (size_t at = 0; at < round->count; at++) {
-        ret_unreachable[at] = witnesses != 0 && failures[at] == witnesses;
+        ret_unreachable[at] = failures[at] != 0 && failures[at] + abstentions[at] == witnesses;
     }
 }
 

@@ -922,21 +922,15 @@ void egress_pool_sync(struct pool *pool)
     (void)pool_refresh(egress_of(pool->routing), pool);
 }
 
-void egress_each_served_socket(const struct routing *routing,
-                               void (*visit)(void *arg, const struct endpoint_node *node),
-                               void *arg)
+void egress_each_socket_backend(const struct routing *routing,
+                                void (*visit)(void *arg, const char *backend), void *arg)
 {
     const struct pool_egress *state = routing->egress != NULL ? routing->egress->pools : NULL;
     for (; state != NULL; state = state->next) {
         const struct pool *pool = state->pool;
-        if (!pool->had_sockets || pool_is_idle(pool) || !pool_serves(pool) ||
-            !pool_is_active(routing, pool)) {
-            continue;
-        }
-        for (const struct endpoint_node *node = pool->nodes; node != NULL; node = node->next) {
-            if (node->is_socket && egress_allows_any(node)) {
-                visit(arg, node);
-            }
+        if (pool->had_sockets && !pool_is_idle(pool) && pool_serves(pool) &&
+            pool_is_active(routing, pool)) {
+            visit(arg, pool->name);
         }
     }
 }

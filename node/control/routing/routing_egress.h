@@ -70,10 +70,9 @@ bool egress_denial(const struct endpoint_node *node, const struct endpoint_addr 
  * changes. Only the connect can compare it with the socket's real location. */
 const char *egress_socket_grant(const struct endpoint_node *node);
 
-/* Visits the Unix sockets that this node may send traffic to. */
-void egress_each_served_socket(const struct routing *routing,
-                               void (*visit)(void *arg, const struct endpoint_node *node),
-                               void *arg);
+/* Visits the Backends with Unix sockets that this node may send traffic to. */
+void egress_each_socket_backend(const struct routing *routing,
+                                void (*visit)(void *arg, const char *backend), void *arg);
 
 /* The Backend's nameservers that are not denied, separated by commas; NULL if it names none. Free
  * the text with mem_free. */

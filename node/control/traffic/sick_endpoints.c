@@ -9,9 +9,9 @@
 #include "node/control/cluster/condition.h"
 #include "node/control/module/control.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_sockets.h"
 #include "node/control/status/status.h"
 #include "node/control/traffic/reconnects.h"
-#include "node/control/traffic/socket_reports.h"
 #include "node/control/traffic/verdicts.h"
 #include "node/health/fitness.h"
 #include "proto/codec/json_path.h"
@@ -111,7 +111,7 @@ static void diagnose_connects(const struct sick_endpoints *sick, enum connect_fa
     };
     const struct pool *pool = symptom->node->pool;
     symptom->code = PROBLEM_EndpointUnreachable;
-    const char *problem = symptom->node->is_socket ? socket_problem(symptom->node) : NULL;
+    const char *problem = routing_socket_problem(sick->routing, symptom->node->id);
     symptom->cause = problem != NULL ? problem : causes[fault];
     if (fault < CONNECT_FAULT_TLS && !pool->is_udp && !pool->keeps_port) {
         reconnects_want(sick->reconnects, pool->name, &symptom->addr,

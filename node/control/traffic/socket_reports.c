@@ -8,12 +8,12 @@
 #include "node/control/config/settings.h"
 #include "node/control/module/control.h"
 #include "node/control/routing/routing_egress.h"
-#include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_sockets.h"
 #include "node/control/status/status.h"
 #include "node/control/traffic/reports.h"
 #include "node/net/socket_endpoint.h"
-#include "node/proxy/api/proxy_verdicts.h"
 #include "proto/codec/json_path.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 
@@ -66,18 +66,6 @@ static const char *folder_subject(size_t idx, char out[SUBJECT_MAX])
 
 /* ---- reporting ---- */
 
-/* Only a connect shows whether a process listens, so that comes from requests and probes. */
-const char *socket_problem(const struct endpoint_node *node)
-{
-    const struct endpoint_addr addr = node_addr(node);
-    int error = socket_endpoint_inspect(&addr);
-    if (error == 0 && node->pool->backend != NULL &&
-        backend_connect_fault(node->pool->backend, &addr) == CONNECT_FAULT_REFUSED) {
-        error = ECONNREFUSED;
-    }
-    return error != 0 ? socket_endpoint_error_text(error) : NULL;
-}
-
 static void log_change(struct socket_reports *sockets, const char *id, const char *problem)
 {
     uint32_t left_out = 0;
@@ -92,30 +80,37 @@ static void log_change(struct socket_reports *sockets, const char *id, const cha
     }
 }
 
-static void visit_socket(void *arg, const struct endpoint_node *node)
+static bool visit_socket(void *arg, const char *id)
 {
     struct socket_reports *sockets = arg;
     size_t position = sockets->position++;
-    const char *before = text_of(json_object_get(sockets->previous, node->id));
+    const char *before = text_of(json_object_get(sockets->previous, id));
     const char *now = before;
     if (position >= sockets->first && position < sockets->first + INSPECTIONS_PER_TICK) {
-        now = socket_problem(node);
+        now = routing_socket_problem(sockets->control->routing, id);
         now = now != NULL ? now : "";
     }
     size_t count = json_object_size(sockets->reported) + json_object_size(sockets->previous);
     if (strcmp(now, before) != 0) {
         char subject[SUBJECT_MAX];
         if ((before[0] == '\0' && count >= REPORTED_MAX) ||
-            !reports_publish(sockets->reports, subject_of(node->id, subject), now)) {
+            !reports_publish(sockets->reports, subject_of(id, subject), now)) {
             now = before;
         } else {
-            log_change(sockets, node->id, now);
+            log_change(sockets, id, now);
         }
     }
     if (now[0] != '\0') {
-        (void)json_object_set_new(sockets->reported, node->id, json_string(now));
+        (void)json_object_set_new(sockets->reported, id, json_string(now));
     }
-    (void)json_object_del(sockets->previous, node->id);
+    (void)json_object_del(sockets->previous, id);
+    return true;
+}
+
+static void visit_backend(void *arg, const char *backend)
+{
+    struct socket_reports *sockets = arg;
+    routing_each_socket(sockets->control->routing, backend, visit_socket, sockets);
 }
 
 void socket_reports_tick(struct socket_reports *sockets)
@@ -133,7 +128,7 @@ void socket_reports_tick(struct socket_reports *sockets)
     sockets->previous = sockets->reported;
     sockets->reported = json_object();
     sockets->position = 0;
-    egress_each_served_socket(sockets->control->routing, visit_socket, sockets);
+    egress_each_socket_backend(sockets->control->routing, visit_backend, sockets);
     sockets->first += INSPECTIONS_PER_TICK;
     if (sockets->first >= sockets->position) {
         sockets->first = 0;
@@ -188,13 +183,12 @@ static json_t *describe(const char *address, const json_t *nodes, const char *pr
 }
 
 /* Appends sentences to `texts`. The address policy reports its denials itself. */
-static void add_texts(const struct socket_reports *sockets, const struct endpoint_node *node,
-                      json_t *texts)
+static void add_texts(const struct socket_reports *sockets, const char *id, json_t *texts)
 {
-    if (node == NULL || !node->is_socket || !egress_allows_any(node)) {
+    if (!routing_is_socket(sockets->control->routing, id)) {
         return;
     }
-    const char *address = node_addr(node).socket;
+    const char *address = endpoint_address_slash(id) + 1;
     if (!some_node_allows(sockets, address)) {
         (void)json_array_append_new(
             texts, json_sprintf("no node allows %s; add its folder to node.socketFolders in the "
@@ -203,7 +197,7 @@ static void add_texts(const struct socket_reports *sockets, const struct endpoin
         return;
     }
     char subject[SUBJECT_MAX];
-    json_t *found = reports_about(sockets->reports, subject_of(node->id, subject));
+    json_t *found = reports_about(sockets->reports, subject_of(id, subject));
     const char *problem;
     json_t *nodes;
     json_object_foreach(found, problem, nodes)
@@ -213,27 +207,28 @@ static void add_texts(const struct socket_reports *sockets, const struct endpoin
     json_decref(found);
 }
 
+struct backend_texts {
+    const struct socket_reports *sockets;
+    json_t *texts;
+    size_t examined;
+};
+
+static bool add_backend_texts(void *arg, const char *id)
+{
+    struct backend_texts *found = arg;
+    add_texts(found->sockets, id, found->texts);
+    return ++found->examined < SOCKETS_EXAMINED_MAX &&
+           json_array_size(found->texts) < SOCKETS_SHOWN_MAX;
+}
+
 void socket_reports_status(const struct socket_reports *sockets, const struct object *object)
 {
-    const struct routing *routing = sockets->control->routing;
-    const struct pool *pool =
-        kind_is_backend(object->kind) ? pool_named(routing, object->id) : NULL;
-    bool is_socket =
-        kind_is_endpoint(object->kind) && socket_path_of(endpoint_spec(object)->address) != NULL;
-    if (!is_socket && (pool == NULL || !pool->had_sockets)) {
-        return;
-    }
     json_t *texts = json_array();
-    if (is_socket) {
-        add_texts(sockets, endpoint_find(routing, object->id), texts);
-    }
-    size_t examined = 0;
-    for (const struct endpoint_node *node = pool != NULL ? pool_endpoints(pool) : NULL;
-         node != NULL && examined < SOCKETS_EXAMINED_MAX &&
-         json_array_size(texts) < SOCKETS_SHOWN_MAX;
-         node = node->next) {
-        examined += node->is_socket;
-        add_texts(sockets, node, texts);
+    if (kind_is_endpoint(object->kind)) {
+        add_texts(sockets, object->id, texts);
+    } else if (kind_is_backend(object->kind)) {
+        routing_each_socket(sockets->control->routing, object->id, add_backend_texts,
+                            &(struct backend_texts){.sockets = sockets, .texts = texts});
     }
     for (size_t i = 0; i < json_array_size(texts); i++) {
         status_warn(object, mem_strdup(text_of(json_array_get(texts, i))));
@@ -250,8 +245,7 @@ void socket_reports_explain(const struct socket_reports *sockets, json_t *explan
         for (size_t j = 0; j < json_array_size(endpoints); j++) {
             char *id = mem_printf("%s/%s", text_at(backend, "backend"),
                                   text_at(json_array_get(endpoints, j), "address"));
-            add_texts(sockets, endpoint_find(sockets->control->routing, id),
-                      json_object_get(explanation, "steps"));
+            add_texts(sockets, id, json_object_get(explanation, "steps"));
             mem_free(id);
         }
     }

@@ -10,7 +10,6 @@
 #include <jansson.h>
 
 struct control;
-struct endpoint_node;
 struct object;
 struct reports;
 struct socket_reports;
@@ -24,8 +23,5 @@ void socket_reports_tick(struct socket_reports *sockets);
 /* Adds warnings to the status of an Endpoint or a Backend, and ignores other kinds. */
 void socket_reports_status(const struct socket_reports *sockets, const struct object *object);
 void socket_reports_explain(const struct socket_reports *sockets, json_t *explanation);
-
-/* Why this node cannot use an endpoint that is a socket. The text is static; NULL: it can. */
-const char *socket_problem(const struct endpoint_node *node);
 
 #endif
