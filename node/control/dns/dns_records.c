@@ -90,11 +90,22 @@ void dns_packet_add(ldns_pkt *packet, ldns_pkt_section section, ldns_rr *record)
     ASSERT(is_added);
 }
 
+/* The time that ldns needs to compress a name grows with the cube of its labels: 127 take 14 ms. */
+static bool is_cheap_to_compress(const ldns_pkt *packet)
+{
+    enum { LABELS_MAX = 12 };
+    const ldns_rr *question = ldns_rr_list_rr(ldns_pkt_question(packet), 0);
+    return question == NULL || ldns_dname_label_count(ldns_rr_owner(question)) <= LABELS_MAX;
+}
+
 bool dns_packet_encode(const ldns_pkt *packet, struct buf *out)
 {
     ldns_buffer *wire = ldns_buffer_new(LDNS_MIN_BUFLEN);
     ASSERT(wire != NULL);
-    bool ok = ldns_pkt2buffer_wire(wire, packet) == LDNS_STATUS_OK && ldns_buffer_status_ok(wire) &&
+    ldns_status status = is_cheap_to_compress(packet)
+                             ? ldns_pkt2buffer_wire(wire, packet)
+                             : ldns_pkt2buffer_wire_compress(wire, packet, NULL);
+    bool ok = status == LDNS_STATUS_OK && ldns_buffer_status_ok(wire) &&
               buf_put(out, ldns_buffer_begin(wire), ldns_buffer_position(wire)) == RC_OK;
     ldns_buffer_free(wire);
     return ok;

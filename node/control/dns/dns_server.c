@@ -24,6 +24,7 @@ enum {
     NICE_INCREMENT = 5,
     CPU_SHARE = 4, /* the thread uses one part in so many of a CPU */
     CPU_BURST_NS = 2 * 1000 * 1000,
+    DEBT_MAX_NS = 1000 * 1000 * 1000, /* how long the thread stays slow after a flood */
     CONNECTIONS_MAX = 256,
     NETWORK_CONNECTIONS_MAX = 32,
     CONNECTION_QUERIES_MAX = 100, /* bounds how long pipelined queries keep others waiting */
@@ -45,8 +46,8 @@ struct dns_connection {
     struct dns_connection *prev, *next; /* utlist, the oldest first; `prev` is NULL once evicted */
     struct dns_server *server;
     struct stream *stream;
+    struct addr peer;
     struct cidr network;
-    sa_family_t family;
     size_t queries;
     size_t len;
     uint8_t input[LENGTH_BYTES + DNS_QUERY_MAX];
@@ -59,6 +60,8 @@ struct dns_server {
     uv_check_t pace;
     _Atomic(struct dns_table *) next_table; /* whoever takes it out owns it */
     struct dns_counters *counters;
+    atomic_bool
+        stops; /* the control thread waits, so queries that are already read get no answer */
 
     /* Only the thread uses the rest while it runs. */
     struct dns_table *table;
@@ -67,6 +70,7 @@ struct dns_server {
     struct dns_connection *connections;
     size_t connection_count;
     struct dns_throttle *throttle;
+    struct dns_throttle *tcp_throttle; /* apart, so that forged datagrams cannot spend it */
     struct datagram_batch *batch;
     struct datagram_queue *queue;
     struct rng rng;
@@ -83,6 +87,9 @@ static void count(struct dns_server *server, enum dns_result result)
 /* Returns false if there is no response. */
 static bool respond(struct dns_server *server, const struct dns_request *request)
 {
+    if (atomic_load(&server->stops)) {
+        return false;
+    }
     if (atomic_load(&server->next_table) != NULL) {
         dns_table_free(server->table);
         server->table = atomic_exchange(&server->next_table, NULL);
@@ -101,6 +108,7 @@ static void pace(struct dns_server *server)
     uint64_t earliest_ns = now_ns - MIN(now_ns, (uint64_t)CPU_BURST_NS * CPU_SHARE);
     server->paid_off_ns =
         MAX(server->paid_off_ns, earliest_ns) + (uint64_t)(cpu_ns - server->cpu_ns) * CPU_SHARE;
+    server->paid_off_ns = MIN(server->paid_off_ns, now_ns + DEBT_MAX_NS);
     server->cpu_ns = cpu_ns;
     if (server->paid_off_ns > now_ns + CPU_BURST_NS) {
         uint64_t wait_ns = MIN(server->paid_off_ns - now_ns, UINT64_C(100000000));
@@ -172,16 +180,28 @@ static void close_connection(struct dns_connection *connection)
     stream_close(connection->stream, STREAM_LOCAL, NULL);
 }
 
+/* A connection and each of its queries count once. */
+static bool is_within_budget(const struct dns_connection *connection)
+{
+    struct dns_server *server = connection->server;
+    if (dns_throttle_admit(server->tcp_throttle, &connection->peer, uv_now(&server->loop)) !=
+        NULL) {
+        return true;
+    }
+    count(server, DNS_RESULT_DROPPED);
+    return false;
+}
+
 static bool answer_message(struct dns_connection *connection)
 {
     struct dns_server *server = connection->server;
     const struct dns_request request = {.bytes = connection->input + LENGTH_BYTES,
                                         .len = connection->len - LENGTH_BYTES,
                                         .is_tcp = true,
-                                        .family = connection->family};
+                                        .family = addr_unmapped(&connection->peer).sa.sa_family};
     connection->len = 0;
     connection->queries++;
-    if (!respond(server, &request)) {
+    if (!is_within_budget(connection) || !respond(server, &request)) {
         return false;
     }
     size_t len = server->response.len;
@@ -260,16 +280,18 @@ static void on_accept(void *owner, struct stream *stream)
 {
     struct dns_server *server = owner;
     struct dns_connection *connection = mem_new(sizeof(*connection));
-    struct addr peer;
-    stream_peer_addr(stream, &peer);
+    stream_peer_addr(stream, &connection->peer);
     connection->server = server;
     connection->stream = stream;
-    connection->network = dns_client_network(&peer);
-    connection->family = addr_unmapped(&peer).sa.sa_family;
+    connection->network = dns_client_network(&connection->peer);
+    stream_adopt(stream, &connection_ops, connection);
+    if (!is_within_budget(connection)) {
+        close_connection(connection);
+        return;
+    }
     make_room(server, &connection->network);
     DL_APPEND(server->connections, connection);
     server->connection_count++;
-    stream_adopt(stream, &connection_ops, connection);
     stream_deadline(stream, IDLE_MS);
 }
 
@@ -337,6 +359,7 @@ static void free_server(struct dns_server *server)
     dns_table_free(server->table);
     dns_table_free(server->next_table);
     dns_throttle_free(server->throttle);
+    dns_throttle_free(server->tcp_throttle);
     datagram_batch_free(server->batch);
     datagram_queue_free(server->queue);
     buf_deinit(&server->response);
@@ -357,7 +380,8 @@ int dns_server_start(const struct dns_socket *sockets, size_t count, struct dns_
     server->stop.data = server->pace.data = server;
     server->counters = counters;
     server->table = table;
-    server->throttle = dns_throttle_new();
+    server->throttle = dns_throttle_new(DNS_NETWORK_QUERIES);
+    server->tcp_throttle = dns_throttle_new(DNS_NETWORK_TCP_QUERIES);
     server->batch = datagram_batch_new();
     server->queue = datagram_queue_new();
     rng_init(&server->rng, rng_secret_u64());
@@ -389,6 +413,7 @@ void dns_server_publish(struct dns_server *server, struct dns_table *table)
 void dns_server_stop(struct dns_server *server)
 {
     if (server != NULL) {
+        atomic_store(&server->stops, true);
         (void)uv_async_send(&server->stop); /* it cannot fail on Linux */
         (void)pthread_join(server->thread, NULL);
         free_server(server);

@@ -19,13 +19,15 @@ struct dns_allowance {
 
 struct dns_throttle {
     uint64_t key[2];
+    uint64_t queries_per_s;
     struct dns_allowance node;
     struct dns_allowance networks[BUCKETS];
 };
 
-struct dns_throttle *dns_throttle_new(void)
+struct dns_throttle *dns_throttle_new(uint64_t queries_per_s)
 {
     struct dns_throttle *throttle = mem_new(sizeof(*throttle));
+    throttle->queries_per_s = queries_per_s;
     rng_secret(throttle->key, sizeof(throttle->key));
     return throttle;
 }
@@ -40,11 +42,12 @@ struct cidr dns_client_network(const struct addr *client)
     return cidr_around(client, 24, 56);
 }
 
-static void refill(struct dns_allowance *allowance, uint64_t growth_per_s, uint64_t now_ms)
+static void refill(struct dns_allowance *allowance, uint64_t queries_per_s, uint64_t growth_per_s,
+                   uint64_t now_ms)
 {
     uint64_t passed_ms = MIN(now_ms - allowance->updated_ms, (uint64_t)BURST_MS);
     allowance->updated_ms = now_ms;
-    allowance->queries -= MIN(allowance->queries, passed_ms * DNS_NETWORK_QUERIES);
+    allowance->queries -= MIN(allowance->queries, passed_ms * queries_per_s);
     allowance->growth -= MIN(allowance->growth, passed_ms * growth_per_s);
 }
 
@@ -60,10 +63,10 @@ struct dns_allowance *dns_throttle_admit(struct dns_throttle *throttle, const st
     const struct cidr network = dns_client_network(client);
     uint64_t hash = hash_sip64(throttle->key[0], throttle->key[1], network.addr, network.len);
     struct dns_allowance *allowance = &throttle->networks[hash % BUCKETS];
-    refill(allowance, DNS_NETWORK_GROWTH, now_ms);
-    refill(&throttle->node, DNS_NODE_GROWTH, now_ms);
+    refill(allowance, throttle->queries_per_s, DNS_NETWORK_GROWTH, now_ms);
+    refill(&throttle->node, 0, DNS_NODE_GROWTH, now_ms);
     if (is_echo_port(addr_port(client)) ||
-        allowance->queries + MS_PER_S > (uint64_t)DNS_NETWORK_QUERIES * BURST_MS) {
+        allowance->queries + MS_PER_S > throttle->queries_per_s * BURST_MS) {
         return NULL;
     }
     allowance->queries += MS_PER_S;

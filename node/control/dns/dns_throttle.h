@@ -11,6 +11,7 @@
 /* The budgets are per second, and each can be saved for two seconds. */
 enum {
     DNS_NETWORK_QUERIES = 2000,
+    DNS_NETWORK_TCP_QUERIES = 400, /* lower, because one turn of the loop reads many of them */
     DNS_NETWORK_GROWTH = 4096,
     DNS_NODE_GROWTH = 256 * 1024,
 };
@@ -18,7 +19,7 @@ enum {
 struct dns_throttle;
 struct dns_allowance;
 
-struct dns_throttle *dns_throttle_new(void);
+struct dns_throttle *dns_throttle_new(uint64_t queries_per_s);
 void dns_throttle_free(struct dns_throttle *throttle);
 
 /* The /24 or /56 of a client. */

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import pathlib
 import signal
 import socket
 import struct
@@ -322,3 +323,40 @@ def test_systemd_resolved_and_an_upgrade_in_place(lab, cluster):
         assert generations.current_pid() != generations[0].pid
         await_answer(cluster, cluster)
     cluster.restart(r3).wait_ready()
+
+
+def thread_cpu_ns(machine):
+    task, = (path.parent for path in pathlib.Path(f"/proc/{machine.process.pid}/task").glob("*/comm")
+             if path.read_text() == "skein-dns\n")
+    return int((task / "schedstat").read_text().split()[0])
+
+
+def test_many_labels_cost_little_more_than_few(cluster):
+    """With compression, they cost 240 times as much."""
+    def cost(name):
+        before = thread_cpu_ns(cluster[0])
+        for _ in range(40):
+            assert query(cluster[0].address, name, tcp=True).question[0].name.to_text() == f"{name}."
+        return thread_cpu_ns(cluster[0]) - before
+
+    few = cost(f"a.{ZONE}")
+    for labels in (9, 119):
+        assert cost("a." * labels + ZONE) < 10 * few
+
+
+def test_tcp_queries_of_one_network_are_limited(cluster):
+    wire = dns.message.make_query(".", "A").to_wire()
+    frames = (struct.pack(">H", len(wire)) + wire) * 100
+
+    def has_lost_queries():
+        with contextlib.ExitStack() as stack:
+            address = (cluster[0].address, 53)
+            sockets = [stack.enter_context(socket.create_connection(address, 30 * SLOW)) for _ in range(30)]
+            with contextlib.suppress(ConnectionError):
+                for sock in sockets:
+                    sock.sendall(frames)
+                return any(len(sock.makefile("rb").read()) < len(frames) for sock in sockets)
+        return True
+
+    until(has_lost_queries, "the node closes connections")
+    assert values(query(cluster[0].address))

@@ -92,7 +92,7 @@ static void wrong_diagnoses(void **state UNUSED)
 /* The bytes that ten seconds of forged queries gain, from this many networks. */
 static size_t flood(uint32_t networks)
 {
-    struct dns_throttle *throttle = dns_throttle_new();
+    struct dns_throttle *throttle = dns_throttle_new(DNS_NETWORK_QUERIES);
     size_t gained = 0;
     for (uint32_t i = 0; i < 100000; i++) {
         const struct addr client = {.in4 = {.sin_family = AF_INET,
