@@ -107,8 +107,17 @@ static int check_namespace(const struct who *who, const char *namespace_, struct
 static int check_unlocked(const struct who *who, const struct kind *kind, const char *id,
                           struct err_info *err)
 {
-    if ((who->role == ACCESS_ADMIN && who->namespace_[0] == '\0') ||
-        (kind != NULL && !kind->namespaced && kind->descriptor != &skein__namespace__descriptor)) {
+    if (who->role == ACCESS_ADMIN && who->namespace_[0] == '\0') {
+        return RC_OK;
+    }
+    /* A Shard could drop that Route, and so give its host to a wildcard of another namespace. */
+    if (kind != NULL && kind->descriptor == &skein__shard__descriptor &&
+        who->locked[0][0] != '\0') {
+        return err_set(err, RC_AUTH,
+                       "only a cluster admin may change Shards, because they decide where the "
+                       "Routes of Settings.adminAuth.routes serve");
+    }
+    if (kind != NULL && !kind->namespaced && kind->descriptor != &skein__namespace__descriptor) {
         return RC_OK;
     }
     size_t len = strcspn(id, "/");

@@ -29,6 +29,7 @@ struct roles {
 struct sign_in {
     char *issuer_name;
     char *issuer_url;
+    char *text; /* of the token, to verify it again with the present keys */
     struct jwt_result token;
     char user[WHO_NAME_MAX];
     struct roles roles;
@@ -249,6 +250,7 @@ int sign_in_new(const struct view *view, const char *token, size_t len,
     struct sign_in *sign_in = mem_new(sizeof(*sign_in));
     sign_in->issuer_name = mem_strdup(issuer->name);
     sign_in->issuer_url = mem_strdup(issuer->issuer);
+    sign_in->text = mem_strndup(token, len);
     sign_in->token = result;
     name_user(sign_in, issuer);
     sign_in->hint = apply_rules(issuer, &result, &sign_in->roles);
@@ -261,6 +263,8 @@ void sign_in_free(struct sign_in *sign_in)
     if (sign_in != NULL) {
         mem_free(sign_in->issuer_name);
         mem_free(sign_in->issuer_url);
+        mem_wipe(sign_in->text, strlen(sign_in->text));
+        mem_free(sign_in->text);
         jwt_result_deinit(&sign_in->token);
         json_decref(sign_in->roles.namespaces);
         mem_free(sign_in);
@@ -348,17 +352,20 @@ int sign_in_select(const struct sign_in *sign_in, const char *namespace_, struct
 bool sign_in_still_holds(const struct view *view, const struct sign_in *sign_in,
                          const struct who *who)
 {
-    const struct jwt_result *token = &sign_in->token;
     const Skein__AdminIssuer *issuer =
         find_issuer(view, sign_in->issuer_url, strlen(sign_in->issuer_url));
-    double expiry_s = 0;
-    if (issuer == NULL || !has_any(token, "aud", issuer->audiences, issuer->n_audiences) ||
-        !json_node_number(jwt_find_claim(token, "exp"), &expiry_s) ||
-        expiry_s * 1000 + CLOCK_SKEW_MS <= (double)time_wall_ms()) {
+    if (issuer == NULL) {
+        return false;
+    }
+    const struct jwt_keys *keys = view->ops->issuer_keys(view->ctx, issuer, 0).keys;
+    struct jwt_result result = validate(issuer, keys, sign_in->text, strlen(sign_in->text));
+    bool is_valid = result.error == NULL;
+    jwt_result_deinit(&result);
+    if (!is_valid) {
         return false;
     }
     struct roles roles;
-    (void)apply_rules(issuer, token, &roles);
+    (void)apply_rules(issuer, &sign_in->token, &roles);
     bool holds = MIN(roles.cluster, role_in(&roles, who->namespace_)) <= who->role;
     json_decref(roles.namespaces);
     return holds;

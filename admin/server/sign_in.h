@@ -37,7 +37,7 @@ MUST_CHECK int sign_in_select(const struct sign_in *sign_in, const char *namespa
 /* Iterates over the namespaces whose role exceeds the cluster's, from "" until it returns NULL. */
 const char *sign_in_next_namespace(const struct sign_in *sign_in, const char *previous);
 
-/* Whether the token has not expired, and the present Settings still give `who` its role. */
+/* Whether the token is valid with the present keys, and Settings still give `who` its role. */
 bool sign_in_still_holds(const struct view *view, const struct sign_in *sign_in,
                          const struct who *who);
 

@@ -25,8 +25,8 @@ static void check_encrypted(struct faults *faults, const char *field, const char
     static const char *const local[] = {"localhost", "127.0.0.1", "::1", "[::1]"};
     struct url_origin origin;
     if (url != NULL && strncmp(url, "http://", strlen("http://")) == 0 &&
-        url_origin_parse(url, &origin) &&
-        !is_listed(unconst(local), ARRAY_LEN(local), origin.host)) {
+        !(url_origin_parse(url, &origin) &&
+          is_listed(unconst(local), ARRAY_LEN(local), origin.host))) {
         fault_field(faults, field, "must be an https:// URL, unless its host is localhost");
     }
 }

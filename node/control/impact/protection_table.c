@@ -29,7 +29,7 @@ static const struct {
     {WARNING_CLIENT_CERTIFICATE, "tls.clientAuth"},
     {WARNING_BLOCK_LIST, "denyFrom denyPeers"},
     {WARNING_ALLOW_LIST, "allowFrom allowPeers"},
-    {WARNING_AUTH, "auth"},
+    {WARNING_AUTH, "auth adminAuth"},
     {WARNING_METHODS, "denyMethods"},
     {WARNING_REFUSAL, "respond"},
     {WARNING_WAF, "waf wafOnly"},

@@ -231,16 +231,29 @@ static const char *find_blocker(const struct routing *routing, const struct obje
     return blocker != NULL ? blocker : shard_blocker(routing, mask);
 }
 
-/* A page of the dashboard's origin could use the session of an admin. */
+/* A page of the dashboard's origin could use the session of an admin. Browsers send its cookie to
+ * every port, so the hosts of other Listeners count too. */
 static bool shares_dashboard_host(const struct routing *routing, const Skein__AdminAuth *auth,
                                   const struct route *route)
 {
-    for (size_t i = 0; route->host->may_be_shared && i < auth->n_routes; i++) {
+    for (size_t i = 0; i < auth->n_routes; i++) {
         for (const struct route *at = route_entry(routing, auth->routes[i], NULL); at != NULL;
              at = route_extra(at)->sibling) {
-            if (at->host == route->host && !admission_same_namespace(at->id, route->id)) {
+            if (strcmp(at->host->name, route->host->name) == 0 &&
+                !admission_same_namespace(at->id, route->id)) {
                 return true;
             }
+        }
+    }
+    return false;
+}
+
+static bool is_dashboard_route(const struct routing *routing, const char *id)
+{
+    const Skein__AdminAuth *auth = admin_auth_of(routing->settings);
+    for (size_t i = 0; auth != NULL && i < auth->n_routes; i++) {
+        if (strcmp(auth->routes[i], id) == 0) {
+            return true;
         }
     }
     return false;
@@ -505,6 +518,7 @@ void routing_change(struct routing *routing, const struct object *now, const str
         change_mark_object(now != NULL ? now : before);
     }
     if (kind->descriptor == &skein__route__descriptor) {
+        routing->blockers_changed |= is_dashboard_route(routing, (now != NULL ? now : before)->id);
         if (before != NULL) {
             route_remove(routing, before->id);
         }

@@ -9,9 +9,11 @@ import jwt
 import pytest
 
 from support.api import backend, documents, route
+from support.client import request
 from support.cluster import Cluster
 from support.echo import Echo
 from support.oidc import MockProvider, Visitor
+from support.ports import free_port
 from support.wait import until
 
 pytestmark = pytest.mark.xdist_group("admin_sign_in")
@@ -156,6 +158,35 @@ def test_a_changed_rule_ends_a_watch(world):
         response.read()
 
 
+def test_a_withdrawn_key_ends_a_watch_and_a_begun_write(world):
+    headers = {"Authorization": f"Bearer {world.token(groups=['ops'])}"}
+    watch, write = (http.client.HTTPConnection("127.0.0.1", world.cluster[1].admin_port, timeout=30) for _ in "ab")
+    body = json.dumps({"kind": "Token", "metadata": {"name": "late"}, "spec": {"role": "Admin"}}).encode()
+    write.request("POST", "/v1/tokens", body[:-1], {**headers, "Content-Length": str(len(body))})
+    watch.request("GET", "/v1/watch", headers=headers)
+    response = watch.getresponse()
+    assert response.status == 200
+    other = MockProvider()
+    try:
+        other.new_key(publish=True)
+        keys = other.answers["/keys"].partition(b"\r\n\r\n")[2].decode()
+        world.api.put("settings", "default", settings(world.provider, jwks=keys))
+    finally:
+        other.close()
+    with pytest.raises(http.client.IncompleteRead):
+        response.read()
+    write.send(body[-1:])
+    assert write.getresponse().status == 401
+
+
+@pytest.mark.parametrize("change", [None, {"issuers": []}, {"routes": []}])
+def test_removing_sign_in_warns(world, change):
+    spec = {"adminAuth": {**settings(world.provider)["adminAuth"], **change}} if change else {}
+    document = {"kind": "Settings", "metadata": {"name": "default"}, "spec": spec}
+    answer = world.api.call("POST", "/v1/apply?dryRun=true&strict=true", [document])
+    assert answer.status == 409 and "adminAuth" in answer.text
+
+
 def test_keys_rotate_and_an_outage_stops_only_new_keys(world):
     provider, node = world.provider, world.cluster[1]
     assert world.call("GET", "/v1", groups=["ops"]).status == 200
@@ -193,6 +224,8 @@ def test_an_issuer_with_only_keys_or_with_fixed_keys(world):
 @pytest.mark.parametrize("fields, words", [
     ({"audiences": []}, "every application"),
     ({"issuer": "http://login.example.com"}, "must be an https:// URL"),
+    ({"issuer": "http://id%70.example.com"}, "must be an https:// URL"),
+    ({"issuer": "http://login.example.com:0"}, "must be an https:// URL"),
     ({"issuer": "login.example.com"}, "expected an https:// URL"),
     ({"jwks": "{}"}, "jwks"),
     ({"rules": [{"role": "Admin", "namespaces": ["*"]}]}, "everyone with an account"),
@@ -242,6 +275,18 @@ def test_only_the_listed_route_passes_tokens_on(world):
     api.apply([route("script", "skein.test", "wiki", path="/script")])
     assert node.get("skein.test", "/script").status == 503 and visitor.get("/v1").status == 200
 
+    port = free_port()
+    api.apply([{"kind": "Listener", "metadata": {"name": "open"}, "spec": {"port": port, "protocol": "Http"}},
+               route("script", "skein.test", "wiki", listeners=["open"], aliases=["moved.test"])])
+
+    def statuses():
+        return [request(port, "GET", "/", headers={"Host": host}, host=node.tcp_host).status
+                for host in ("skein.test", "moved.test")]
+
+    assert statuses() == [503, 200]
+    api.apply([signed_route(world, "dashboard", "moved.test", "ops")])
+    assert statuses() == [200, 503]
+
 
 @pytest.mark.parametrize("namespace, tls, warns", [("ops", True, False), ("ops", False, True), ("default", True, True)])
 def test_only_the_dashboards_backend_with_tls_has_no_warning(world, namespace, tls, warns):
@@ -255,6 +300,7 @@ def test_only_cluster_admins_change_the_namespace_of_the_dashboard(world):
     thief = backend("dashboard", "10.0.0.9:80", namespace="ops")
     for method, path, body in (("POST", "/v1/apply", [thief]), ("PUT", "/v1/namespaces/ops/backends/dashboard", thief),
                                ("DELETE", "/v1/namespaces/ops", None),
+                               ("POST", "/v1/apply", [{"kind": "Shard", "metadata": {"name": "s"}, "spec": {}}]),
                                ("POST", "/v1/rollback?kind=Backend&namespace=ops&name=dashboard", None),
                                ("POST", "/v1/namespaces/ops/endpoints/dashboard/10.0.0.9:80/drain", None)):
         answer = world.call(method, path, body, groups=["editors"])
