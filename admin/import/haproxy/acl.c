@@ -90,9 +90,13 @@ static void add_acl(struct acl acl, struct line *line, size_t at, size_t end)
     struct config *config = acl.config;
     line->used = true;
     acl.line = line;
+    for (size_t i = at; i <= end;
+         i++) { /* each is a flag or a pattern, or else the ACL is unknown */
+        (void)hap_take(line, i);
+    }
     (void)hap_spend(config, 64 * line->words.count);
     struct test policy;
-    if (hap_read_policy(config, acl.section, line, at, end, &policy)) {
+    if (hap_read_policy(config, line, at, end, &policy)) {
         hap_add_alternative(config, acl.any, policy);
         return;
     }
@@ -181,12 +185,12 @@ struct list hap_rule_condition(struct config *config, const struct section *sect
     if (at >= line->words.count) {
         return always(config);
     }
-    bool unless = same(word(line, at), "unless");
+    bool unless = same(hap_take(line, at), "unless");
     struct list any = {0};
     struct list current = {0}; /* "or" without a term before it adds no alternative */
     bool started = false;
     bool negated = false;
-    while (*word(line, ++at) != '\0' && config->draft.budget > 0) {
+    while (*hap_take(line, ++at) != '\0' && config->draft.budget > 0) {
         const char *name = word(line, at);
         for (; *name == '!'; name++) {
             negated = !negated;

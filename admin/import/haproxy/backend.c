@@ -240,14 +240,8 @@ static json_t *emit_servers(struct config *config, const struct section *backend
 static bool counts_servers(struct config *config)
 {
     for (size_t i = 0; i < config->sections.count; i++) {
-        const struct section *section = config->sections.items[i];
-        for (size_t j = 0; j < section->lines.count && hap_spend(config, 8); j++) {
-            const struct line *line = section->lines.items[j];
-            for (size_t at = 1; at < line->words.count; at++) {
-                if (strstr(word(line, at), "nbsrv") != NULL) {
-                    return true;
-                }
-            }
+        if (hap_mentions(config, config->sections.items[i], "nbsrv")) {
+            return true;
         }
     }
     return false;

@@ -34,6 +34,8 @@ static inline const char *server_option(const struct server *server, const char 
 }
 
 /* servers.c */
+/* The option "error" then holds what is wrong with the line, if anything. */
+void hap_read_server_options(struct config *config, struct line *line, size_t at, json_t *options);
 struct list hap_read_servers(struct config *config, const struct section *backend, long port);
 void hap_refuse_server(struct config *config, struct server *server, const char *cause);
 /* The tls, proxyProtocol and protocol fields of a Backend that can reach the server. */
@@ -42,11 +44,6 @@ json_t *hap_server_transport(struct config *config, const struct section *backen
 long hap_milliseconds(const json_t *duration); /* of a result of hap_duration; 0 for NULL */
 json_t *hap_timeout(struct config *config, const struct section *section,
                     const char *key); /* a new reference, or NULL */
-
-static inline json_t *hap_time(long ms)
-{
-    return ms % 1000 == 0 ? json_sprintf("%lds", ms / 1000) : json_sprintf("%ldms", ms);
-}
 
 /* resolvers.c */
 bool hap_has_name(const struct server *server); /* instead of an IP address */

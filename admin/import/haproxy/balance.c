@@ -3,7 +3,11 @@
  */
 #include "admin/import/haproxy/backend.h"
 
+#include "admin/import/haproxy/rules.h"
+
 #include <strings.h>
+
+#define TARGET "%{request.target}"
 
 static bool refuse(struct config *config, const struct line *line, const char *cause)
 {
@@ -12,7 +16,8 @@ static bool refuse(struct config *config, const struct line *line, const char *c
     return false;
 }
 
-/* Returns the `hash` field for a sample expression, or NULL. */
+/* Returns the `hash` field for a sample expression, or NULL. If the routes have to supply the key,
+ * it also has their `text`, and may get a `pattern` whose group selects a part of that. */
 static json_t *hash_of(struct config *config, const char *sample)
 {
     static const char *const fetches[][2] = {
@@ -22,7 +27,8 @@ static json_t *hash_of(struct config *config, const char *sample)
     };
     if (among(sample, "src path url pathq")) {
         return hap_keep(config,
-                        json_pack("{ss}", "on", same(sample, "src") ? "ClientAddress" : "Path"));
+                        json_pack("{ss ss*}", "on", same(sample, "src") ? "ClientAddress" : "Path",
+                                  "text", among(sample, "url pathq") ? TARGET : NULL));
     }
     char *rest = hap_printf(config, "%s", sample);
     const char *fetch = strsep(&rest, "(");
@@ -63,6 +69,8 @@ static void record_hash(struct config *config, json_t *spec, const struct sectio
 {
     json_t *hash = json_copy(json_object_get(spec, "hash"));
     put(hap_route_fields(backend), "hash", hash);
+    put(spec, "hash",
+        hash != NULL ? json_incref(draft_pick(&config->draft, hash, "on name")) : NULL);
     bool by_header = same(text_at(hash, "on"), "Header");
     if (by_header && is_set_to_address(config, text_at(hash, "name"))) {
         put(hash, "isAddress", json_true());
@@ -74,6 +82,27 @@ static void record_hash(struct config *config, json_t *spec, const struct sectio
                "Skein hashes %s%s, and the client's address if a request has none",
                by_header ? "the whole text of " : "", text_at(hash, "name"));
     }
+}
+
+/* Reads the options of `balance uri`, and advances *at past them. */
+static json_t *uri_hash(struct config *config, const struct line *line, size_t *at)
+{
+    while (among(word(line, *at), "whole path-only") ||
+           (among(word(line, *at), "len depth") && hap_number(word(line, *at + 1)) > 0)) {
+        *at += among(word(line, *at), "len depth") ? 2 : 1;
+    }
+    bool whole = hap_position(line, 2, "whole") < *at;
+    long len = MIN(hap_number(hap_option(line, 2, "len")), 65534L);
+    long depth = hap_number(hap_option(line, 2, "depth"));
+    json_t *hash = hash_of(config, whole || len > 0 || depth > 0 ? "url" : "path");
+    const char *segments = hap_printf(config, "((?:/[^/%s]*+){0,%ld}+)", whole ? "" : "?", depth);
+    const char *bytes = hap_printf(config, "(%s{0,%ld})", whole ? "." : "[^?]", len);
+    if (len > 0 && depth > 0) { /* the shorter part counts */
+        put(hash, "pattern", json_sprintf("(?|%s(?<!.{%ld})|%s).*", segments, len + 1, bytes));
+    } else if (len > 0 || depth > 0) {
+        put(hash, "pattern", json_sprintf("%s.*", len > 0 ? bytes : segments));
+    }
+    return hap_group_count(config, text_at_or(hash, "pattern", "()")) == 1 ? hash : NULL;
 }
 
 static bool read_algorithm(struct config *config, json_t *spec, const struct section *backend)
@@ -88,22 +117,24 @@ static bool read_algorithm(struct config *config, json_t *spec, const struct sec
     size_t end = 2 + (among(name, "url_param hash") ? 1U : 0U);
     json_t *hash = NULL;
     if (same(name, "uri")) {
-        hash = hash_of(config, "path");
-        while (among(word(line, end), "whole path-only")) {
-            end++;
-        }
+        hash = uri_hash(config, line, &end);
     } else if (same(name, "url_param")) {
         hash = hash_of(config, hap_printf(config, "urlp(%s)", word(line, 2)));
     } else if (same(name, "hash") || after(name, "hdr(") != NULL) {
         hash = hash_of(config, word(line, end - 1));
     }
     put(spec, "balance", json_string(names[MAX(idx, 0)]));
+    if (idx >= 0 && draws != NULL && hap_number(draws) != 2) {
+        REPORT(config, line, IMPORT_APPROXIMATION,
+               "Skein compares two servers for each request, not %s", draws);
+    }
     if (line != NULL && idx < 0 && hash == NULL) {
         return refuse(config, line, "Skein has no such algorithm");
     }
     if (line != NULL && line->words.count > end) {
         return refuse(config, line, hap_printf(config, "%s is not supported", word(line, end)));
     }
+    (void)hap_take_all(line);
     if (hash != NULL && (hap_applies_http(backend) || same(word(line, 2), "src"))) {
         put_hash(spec, hash);
     }
@@ -131,7 +162,7 @@ static bool keeps_order(struct config *config, const struct section *backend,
 
 static const char *table_of(const struct section *section, const struct line *line)
 {
-    const char *name = hap_option(line, 3, "table");
+    const char *name = hap_take_option(line, 3, "table");
     return *name != '\0' ? name : word(section->head, 1);
 }
 
@@ -199,6 +230,8 @@ static bool read_stick_rules(struct config *config, json_t *spec, const struct s
         if (same(word(line, 0), "stick")) {
             line->used = true;
             const char *error = check_stick_rule(config, backend, line, key);
+            /* The report of a hash covers the conditions of all rules. */
+            (void)hap_take_all(learns_cookie(config, backend) ? NULL : line);
             is_complete &= error == NULL || refuse(config, line, error);
         }
     }
@@ -220,6 +253,9 @@ static bool read_stick_rules(struct config *config, json_t *spec, const struct s
 
 /* ---- cookies ---- */
 
+#define KEPT_ATTRIBUTES                                                                            \
+    "(?i)(?: *(?:SameSite=(?:Lax|Strict|None)|Secure|HttpOnly|Path=/) *(?:;|$))+"
+
 static bool has_word(const struct line *line, const char *words)
 {
     return hap_position(line, 2, words) < line->words.count;
@@ -239,6 +275,7 @@ static const struct line *cookie_line(struct config *config, const struct sectio
             }
         }
     }
+    (void)hap_take_all(cookie);
     return NULL;
 }
 
@@ -254,7 +291,7 @@ static bool check_cookie(struct config *config, const struct section *backend)
                word(idle, 1));
     }
     for (size_t at = 2; line != NULL && at < line->words.count; at++) {
-        const char *name = word(line, at);
+        const char *name = hap_take(line, at);
         if (same(name, "prefix")) {
             LOST(config, line,
                  "Skein does not remove the prefix from the %s cookies that HAProxy has issued, so "
@@ -267,6 +304,9 @@ static bool check_cookie(struct config *config, const struct section *backend)
         }
         if (among(name, "maxidle maxlife attr")) {
             at++;
+            if (*name == 'm' || hap_matches(config, KEPT_ATTRIBUTES, word(line, at)) > 0) {
+                (void)hap_take(line, at);
+            }
         } else if (!among(name, "insert prefix indirect nocache postonly preserve httponly secure "
                                 "dynamic")) {
             return refuse(config, line, hap_printf(config, "%s is not supported", name));
@@ -298,7 +338,7 @@ json_t *hap_sticky(struct config *config, const struct section *backend)
     const struct line *line = cookie_line(config, backend);
     if (line == NULL && hap_applies_http(backend)) {
         line = learns_cookie(config, backend) ? hap_find(backend->settings, "stick store-response")
-                                              : hap_setting(backend, "appsession");
+                                              : hap_take_all(hap_setting(backend, "appsession"));
     }
     if (line == NULL) {
         return NULL;
@@ -314,9 +354,16 @@ json_t *hap_sticky(struct config *config, const struct section *backend)
         }
         name = unique;
     }
-    json_t *sticky =
-        hap_keep(config, json_pack("{ss sb}", "cookie", name, "secure", has_word(line, "secure")));
-    const char *site = strcasestr(hap_option(line, 2, "attr"), "SameSite=");
+    const char *attributes = "";
+    for (size_t at = hap_position(line, 2, "attr");
+         at < line->words.count && config->draft.budget > 0;
+         at = hap_position(line, at + 2, "attr")) {
+        attributes = hap_printf(config, "%s;%s;", attributes, word(line, at + 1));
+    }
+    bool is_secure =
+        has_word(line, "secure") || hap_matches(config, "(?i).*; *secure *;.*", attributes) > 0;
+    json_t *sticky = hap_keep(config, json_pack("{ss sb}", "cookie", name, "secure", is_secure));
+    const char *site = strcasestr(attributes, "SameSite=");
     if (site != NULL && strncasecmp(site, "SameSite=Lax", 12) != 0) {
         bool is_none = strncasecmp(site, "SameSite=None", 13) == 0;
         put(sticky, "sameSite", json_string(is_none ? "None" : "Strict"));
@@ -343,7 +390,7 @@ bool hap_put_balance(struct config *config, json_t *spec, const struct section *
         is_complete &= keeps_order(config, backend, servers);
     }
     for (size_t i = 0; i < ARRAY_LEN(tuning); i++) {
-        const struct line *line = hap_setting(backend, tuning[i]);
+        const struct line *line = hap_take_all(hap_setting(backend, tuning[i]));
         if (line != NULL) {
             REPORT(config, line, IMPORT_APPROXIMATION,
                    "%s is left out: Skein's hashes are consistent", tuning[i]);

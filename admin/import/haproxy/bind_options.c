@@ -66,7 +66,7 @@ static size_t read_known_option(json_t *options, const char *name, const char *v
 static bool read_options(struct config *config, const struct line *line, size_t at, json_t *options)
 {
     while (at < line->words.count && hap_spend(config, 64)) {
-        const char *name = word(line, at);
+        const char *name = hap_take(line, at);
         size_t taken = read_known_option(options, name, word(line, at + 1));
         bool has_value = false;
         const struct keyword *row = taken == 0 ? hap_bind_keyword(name, &has_value) : NULL;
@@ -86,6 +86,7 @@ static bool read_options(struct config *config, const struct line *line, size_t 
                    *hint != '\0' ? ": " : "", hint);
         }
         at += taken != 0 ? taken : 1U + has_value;
+        (void)hap_take(line, at - 1);
     }
     return true;
 }
@@ -278,8 +279,8 @@ static void add_list_entry(struct frontends *all, struct bind *bind, json_t *inh
     char *head = strsep(&text, "[");
     char *inside = text != NULL ? strsep(&text, "]") : NULL;
     struct list words = split(config, hap_printf(config, "%s %s", head, text != NULL ? text : ""));
-    struct line entry = *bind->line;
-    entry.words = inside != NULL ? split(config, inside) : (struct list){0};
+    struct line *entry = hap_line(config, bind->line, (const char *[]){NULL});
+    entry->words = inside != NULL ? split(config, inside) : (struct list){0};
     json_t *options = hap_keep(config, json_copy(inherited));
     (void)json_object_del(options, "certificates");
     if (words.count == 0 || (inside != NULL && text == NULL)) {
@@ -287,7 +288,7 @@ static void add_list_entry(struct frontends *all, struct bind *bind, json_t *inh
         bind->entry.closed = true;
         return;
     }
-    bind->entry.closed |= !read_options(config, &entry, 0, options);
+    bind->entry.closed |= !read_options(config, entry, 0, options);
     add_certificates(all, bind, words.items[0], tls_of(all, bind, options),
                      (struct list){words.items + 1, words.count - 1});
 }

@@ -151,9 +151,8 @@ static void read_listen_address(struct frontends *all, struct bind bind, const c
                          : *host == '/'            ? "unix"
                                                    : "tcp";
     if (among(family, "quic4 quic6")) {
-        REPORT(config, line, IMPORT_PROTOCOL,
-               "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port%s",
-               config->import->is_strict ? ", and remove this line" : "");
+        bind.entry.port = hap_number(strrchr(host, ':') != NULL ? strrchr(host, ':') + 1 : "");
+        hap_push(config, &all->quic, memcpy(hap_new(config, sizeof(bind)), &bind, sizeof(bind)));
         return;
     }
     if (among(family, "unix abns abnsz")) {
@@ -186,21 +185,6 @@ static void read_listen_address(struct frontends *all, struct bind bind, const c
     }
 }
 
-static bool mentions(struct config *config, const struct section *frontend, const char *fetch)
-{
-    for (const struct section *up = frontend; up != NULL; up = up->defaults) {
-        for (size_t i = 0; i < up->lines.count; i++) {
-            const struct line *line = up->lines.items[i];
-            for (size_t j = 1; j < line->words.count && hap_spend(config, 1); j++) {
-                if (strstr(word(line, j), fetch) != NULL) {
-                    return true;
-                }
-            }
-        }
-    }
-    return false;
-}
-
 static bool tests_handshake(const struct section *frontend)
 {
     for (size_t i = 0; i < frontend->rules.count; i++) {
@@ -228,9 +212,9 @@ static void choose_tcp_kind(struct config *config, struct bind *bind)
     if (!terminates) {
         bind->entry.tls = hap_keep(config, json_pack("{ss}", "termination", "Passthrough"));
     }
-    if (terminates
-            ? mentions(config, frontend, "req.ssl_") || mentions(config, frontend, "req_ssl_")
-            : mentions(config, frontend, "ssl_fc")) {
+    if (terminates ? hap_mentions(config, frontend, "req.ssl_") ||
+                         hap_mentions(config, frontend, "req_ssl_")
+                   : hap_mentions(config, frontend, "ssl_fc")) {
         LOST(config, bind->line, "%s, so the port's traffic is refused",
              terminates ? "req.ssl_sni and the like see no handshake on a bind with ssl"
                         : "ssl_fc and ssl_fc_sni see no handshake on a bind without ssl");
@@ -285,18 +269,8 @@ static bool is_http_in_effect(struct config *config, const struct section *front
             return false;
         }
     }
-    return backends > 0 && !mentions(config, frontend, "req.ssl_") &&
-           !mentions(config, frontend, "req_ssl_");
-}
-
-static void override(struct config *config, struct section *section, const char *key,
-                     const char *first, const char *second)
-{
-    struct line *line = memcpy(hap_new(config, sizeof(*line)), section->head, sizeof(*line));
-    line->words = (struct list){0};
-    hap_push(config, &line->words, unconst(first));
-    hap_push(config, &line->words, unconst(second));
-    draft_map_set(section->settings, key, line);
+    return backends > 0 && !hap_mentions(config, frontend, "req.ssl_") &&
+           !hap_mentions(config, frontend, "req_ssl_");
 }
 
 static void read_frontend(struct frontends *all, struct section *frontend)
@@ -305,14 +279,16 @@ static void read_frontend(struct frontends *all, struct section *frontend)
     if (!hap_is_http(frontend) && is_http_in_effect(config, frontend)) {
         REPORT(config, frontend->head, IMPORT_APPROXIMATION,
                "all its backends are in mode http, so it gets HTTP routes");
-        override(config, frontend, "mode", "mode", "http");
-        const struct line *forwardfor = hap_setting(frontend, "option forwardfor");
+        draft_map_set(frontend->settings, "mode",
+                      hap_line(config, frontend->head, (const char *[]){"mode", "http", NULL}));
+        const struct line *forwardfor = hap_take_all(hap_setting(frontend, "option forwardfor"));
         if (forwardfor != NULL) {
             NOTE(config, forwardfor,
                  "option forwardfor is ignored for a frontend in mode tcp, as in HAProxy 2.6; "
                  "HAProxy 3.0 applies it, so set it in the backends if they trust the header");
         }
-        override(config, frontend, "option forwardfor", "no", "option forwardfor");
+        draft_map_set(frontend->settings, "option forwardfor",
+                      hap_line(config, frontend->head, (const char *[]){"no", NULL}));
     }
     hap_compile(config, frontend);
     /* A misspelled line may be an access rule. */
@@ -358,6 +334,22 @@ static json_t *open_ports(struct frontends *all)
     return groups;
 }
 
+/* Skein serves HTTP/3 on the UDP port of each HTTPS listener, with that listener's routes. */
+static void need_http3(struct frontends *all, const struct bind *quic)
+{
+    struct config *config = all->config;
+    const struct list *binds = hap_find(all->ports, hap_printf(config, "%ld", quic->entry.port));
+    for (size_t i = 0; binds != NULL && i < binds->count; i++) {
+        const struct bind *bind = binds->items[i];
+        if (bind->entry.frontend == quic->entry.frontend && hap_terminates_tls(bind)) {
+            import_need_setting(config->import, hap_place(config, quic->line), "tls.http3", "true");
+            return;
+        }
+    }
+    REPORT(config, quic->line, IMPORT_PROTOCOL,
+           "HTTP/3 is left out: the frontend has no bind with ssl on the same TCP port");
+}
+
 void hap_translate_frontends(struct config *config, const struct list *frontends)
 {
     struct port_set range_starts = {0};
@@ -367,14 +359,11 @@ void hap_translate_frontends(struct config *config, const struct list *frontends
                             .sockets = hap_keep(config, json_object()),
                             .loops = hap_keep(config, json_object()),
                             .tls_options = hap_keep(config, json_object()),
-                            .error_files = hap_keep(config, json_object()),
-                            .page_sets = hap_keep(config, json_object())};
+                            .error_files = hap_keep(config, json_object())};
     for (size_t i = 0; i < config->sections.count; i++) {
         const struct section *section = config->sections.items[i];
         if (same(word(section->head, 0), "global")) {
             hap_read_tls_defaults(&all, section);
-        } else if (same(word(section->head, 0), "http-errors")) {
-            draft_map_set(all.page_sets, word(section->head, 1), section);
         }
     }
     for (size_t i = 0; i < frontends->count && config->draft.budget > 0; i++) {
@@ -383,6 +372,9 @@ void hap_translate_frontends(struct config *config, const struct list *frontends
     for (size_t i = 0; i < all.ranges.count; i++) {
         const struct range_bind *at = all.ranges.items[i];
         add_ports(&all, at->bind, at->address, at->bind.range.first, at->bind.range.last);
+    }
+    for (size_t i = 0; i < all.quic.count; i++) {
+        need_http3(&all, all.quic.items[i]);
     }
     if (json_object_size(all.ports) == 0) {
         LOST(config, &(struct line){0},

@@ -10,22 +10,9 @@
 
 enum { OBJECT_MAX = 1 << 30, AGE_MAX_S = 365 * 86400, DEFAULT_AGE_S = 60 };
 
-/* With NULL, returns any cache section. */
-static struct section *find_cache(struct config *config, const char *name)
-{
-    for (size_t i = 0; i < config->sections.count && hap_spend(config, 8); i++) {
-        struct section *section = config->sections.items[i];
-        if (same(word(section->head, 0), "cache") &&
-            (name == NULL || same(word(section->head, 1), name))) {
-            return section;
-        }
-    }
-    return NULL;
-}
-
 void hap_report_cache_test(struct config *config, const struct line *line)
 {
-    if (find_cache(config, NULL) != NULL) {
+    if (hap_section(config, "cache", NULL) != NULL) {
         REPORT(config, line, IMPORT_CACHE,
                "this ACL takes every response for a miss; Cache-Status reports hits");
     }
@@ -39,7 +26,7 @@ bool hap_read_cache_rule(struct config *config, struct rule *rule)
         return false;
     }
     rule->action = uses ? USE_CACHE : STORE_IN_CACHE;
-    rule->name = word(line, 2);
+    rule->name = hap_take(line, 2);
     if (uses) { /* HAProxy sends these requests to a server even if it has a public response */
         rule->guard = hap_test(config, (struct test){.subject = HEADER,
                                                      .comparison = FOUND,
@@ -102,7 +89,7 @@ static bool check_url_edits(const struct view *view, size_t use)
 
 static json_t *read_section(struct config *config, const struct rule *use)
 {
-    struct section *section = find_cache(config, use->name);
+    struct section *section = hap_section(config, "cache", use->name);
     if (section == NULL) {
         REPORT(config, use->line, IMPORT_CACHE,
                "the route has no cache: cache %s is not in this file", use->name);

@@ -70,8 +70,8 @@ static const char *read_send(struct http_probe *probe, const struct line *line)
         probe->has_send || probe->has_expect ? "a check can send one request" : NULL;
     probe->has_send = true;
     for (size_t at = 2; at < line->words.count && error == NULL; at += 2) {
-        const char *name = word(line, at);
-        const char *value = word(line, at + 1);
+        const char *name = hap_take(line, at);
+        const char *value = hap_take(line, at + 1);
         if (at + 1 + same(name, "hdr") >= line->words.count) {
             error = hap_printf(probe->config, "%s has no value", name);
         } else if (same(name, "meth")) {
@@ -83,7 +83,7 @@ static const char *read_send(struct http_probe *probe, const struct line *line)
         } else if (same(name, "ver") && among(value, "HTTP/1.0 HTTP/1.1")) {
             probe->version = value;
         } else if (same(name, "hdr") && strchr(word(line, at + 2), '%') == NULL) {
-            error = add_header(probe, value, word(line, at + 2));
+            error = add_header(probe, value, hap_take(line, at + 2));
             at++;
         } else if (!same(name, "comment")) {
             error = hap_printf(probe->config, "this form of %s is not supported", name);
@@ -254,7 +254,8 @@ section_with_rules(struct config *config, const struct section *backend, const s
             struct line *line = up->lines.items[i];
             found = found == NULL && (line == option || is_rule(line)) ? up : found;
             if (is_rule(line) && found != up) {
-                NOTE(config, line, "backends with a check of their own ignore this rule");
+                NOTE(config, hap_take_all(line),
+                     "backends with a check of their own ignore this rule");
             }
             line->used |= is_rule(line);
         }
@@ -301,10 +302,14 @@ static const char *read_rule(struct http_probe *probe, const struct line *line,
         result->connect = line;
         return is_first ? NULL : "a check can open one connection";
     }
-    return same(verb, "send")      ? read_send(probe, line)
-           : same(verb, "expect")  ? read_expect(probe, line)
-           : same(verb, "comment") ? NULL
-                                   : "this rule is not supported";
+    if (same(verb, "comment")) {
+        (void)hap_take(line, 2);
+        return NULL;
+    }
+    if (same(verb, "send")) {
+        return read_send(probe, line);
+    }
+    return same(verb, "expect") ? read_expect(probe, line) : "this rule is not supported";
 }
 
 bool hap_read_http_probe(struct config *config, const struct section *backend,

@@ -63,7 +63,7 @@ static const char *read_expect(struct config *config, json_t *check, const struc
 static const char *read_rule(struct config *config, struct probe *probe, const struct line *line)
 {
     const char *verb = word(line, 1);
-    const char *bytes = word(line, 2);
+    const char *bytes = same(verb, "connect") ? "" : hap_take(line, 2);
     if (line->variable) {
         return "it uses an unset environment variable";
     }
@@ -80,6 +80,7 @@ static const char *read_rule(struct config *config, struct probe *probe, const s
         (!is_text && !(same(verb, "send-binary") && is_hex(bytes)))) {
         return "this rule is not supported";
     }
+    (void)hap_take_option(line, 3, "comment");
     if (strcasestr(bytes, "AUTH ") != NULL) {
         NOTE(config, line, "everyone who can read the Backend sees this password");
     }
@@ -183,8 +184,8 @@ bool hap_read_tcp_probe(struct config *config, const struct section *backend,
     } else if (same(type, "pgsql-check")) {
         is_valid = has_user && put_pgsql(config, probe->check, option);
     } else {
-        (void)hap_setting(backend, "external-check command");
-        (void)hap_setting(backend, "external-check path");
+        (void)hap_take_all(hap_setting(backend, "external-check command"));
+        (void)hap_take_all(hap_setting(backend, "external-check path"));
         return hap_refuse_probe(config, option, "Skein has no such check");
     }
     return (is_valid && !option->variable) ||

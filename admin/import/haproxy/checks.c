@@ -7,10 +7,6 @@
 #include <stdio.h>
 #include <strings.h>
 
-#define CHECK_TYPES                                                                                \
-    "httpchk tcp-check external-check ldap-check mysql-check pgsql-check redis-check smtpchk "     \
-    "spop-check ssl-hello-chk"
-
 enum { PROBES_MAX = 100, INTERVAL_MS_MIN = 100, INTERVAL_MS_MAX = 86400000 };
 enum { TIMEOUT_MS_MIN = 10, TIMEOUT_MS_MAX = 600000 };
 
@@ -25,9 +21,10 @@ bool hap_read_expectation(const struct line *line, struct expectation *ret_expec
 {
     *ret_expectation = (struct expectation){0};
     for (size_t at = 2; at < line->words.count; at += 2) {
-        bool negated = same(word(line, at), "!");
+        bool negated = same(hap_take(line, at), "!");
         at += negated;
-        const char *name = word(line, at);
+        const char *name = hap_take(line, at);
+        const char *value = hap_take(line, at + 1);
         if (*name == '!') {
             negated = true;
             name++;
@@ -37,13 +34,13 @@ bool hap_read_expectation(const struct line *line, struct expectation *ret_expec
         }
         if (among(name, "ok-status error-status tout-status min-recv comment on-success on-error "
                         "status-code")) {
-            if (negated || strcasecmp(word(line, at + 1), "L7OKC") == 0) {
+            if (negated || strcasecmp(value, "L7OKC") == 0) {
                 return false;
             }
         } else if (ret_expectation->kind != NULL) {
             return false;
         } else {
-            *ret_expectation = (struct expectation){name, word(line, at + 1), negated};
+            *ret_expectation = (struct expectation){name, value, negated};
         }
     }
     return ret_expectation->kind != NULL && *ret_expectation->pattern != '\0';
@@ -67,18 +64,12 @@ const char *hap_literal_pattern(struct config *config, const char *text)
 static struct probe read_probe(struct config *config, const struct section *backend)
 {
     struct probe probe = {.check = hap_keep(config, json_pack("{ss}", "type", "Tcp"))};
-    struct line *option = NULL;
-    for (const struct section *up = backend; up != NULL && option == NULL; up = up->defaults) {
-        for (size_t i = 0; i < up->lines.count && hap_spend(config, 8); i++) {
-            struct line *line = up->lines.items[i];
-            option =
-                same(word(line, 0), "option") && among(word(line, 1), CHECK_TYPES) ? line : option;
-        }
-    }
+    struct line *option = hap_check_type(config, backend);
     if (option == NULL) {
         return probe;
     }
     option->used = true;
+    (void)hap_take_all(option); /* both readers refuse any other number of words */
     bool is_translated = same(word(option, 1), "httpchk")
                              ? hap_read_http_probe(config, backend, option, &probe)
                              : hap_read_tcp_probe(config, backend, option, &probe);
@@ -118,15 +109,15 @@ static struct connection connection_of(struct config *config, const struct serve
         result.tls = result.proxy_header = false;
     }
     for (size_t at = 2; connect != NULL && at < connect->words.count; at++) {
-        const char *name = word(connect, at);
+        const char *name = hap_take(connect, at);
         result.tls |= same(name, "ssl");
         result.proxy_header |= same(name, "send-proxy");
         if (same(name, "port") && hap_number(word(connect, at + 1)) > 0) {
-            result.port = hap_number(word(connect, ++at));
+            result.port = hap_number(hap_take(connect, ++at));
         } else if (same(name, "sni")) {
-            put(server->options, "check-sni", json_string(word(connect, ++at)));
+            put(server->options, "check-sni", json_string(hap_take(connect, ++at)));
         } else if (same(name, "comment")) {
-            at++;
+            (void)hap_take(connect, ++at);
         } else if (!among(name, "default ssl send-proxy linger")) {
             result.error = hap_printf(config, "the check's connect rule has the option %s", name);
             break;

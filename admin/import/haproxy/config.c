@@ -25,6 +25,61 @@ const char *hap_option(const struct line *line, size_t from, const char *name)
     return word(line, hap_position(line, from, name) + 1);
 }
 
+const char *hap_take(const struct line *line, size_t idx)
+{
+    if (line != NULL && line->taken != NULL && idx < line->words.count) {
+        line->taken[idx] = true;
+    }
+    return word(line, idx);
+}
+
+const struct line *hap_take_all(const struct line *line)
+{
+    if (line != NULL && line->taken != NULL) {
+        memset(line->taken, true, line->words.count);
+    }
+    return line;
+}
+
+const char *hap_take_option(const struct line *line, size_t from, const char *name)
+{
+    size_t at = hap_position(line, from, name);
+    (void)hap_take(line, at);
+    return hap_take(line, at + 1);
+}
+
+struct line *hap_line(struct config *config, const struct line *origin, const char *const *words)
+{
+    struct line *line = hap_new(config, sizeof(*line));
+    line->file = origin->file;
+    line->number = origin->number;
+    line->variable = origin->variable;
+    for (; *words != NULL; words++) {
+        hap_push(config, &line->words, unconst(*words));
+    }
+    return line;
+}
+
+struct section *hap_section(struct config *config, const char *kind, const char *name)
+{
+    return hap_find(config->named, name != NULL ? hap_printf(config, "%s %s", kind, name) : kind);
+}
+
+bool hap_mentions(struct config *config, const struct section *section, const char *text)
+{
+    for (const struct section *up = section; up != NULL; up = up->defaults) {
+        for (size_t i = 0; i < up->lines.count; i++) {
+            const struct line *line = up->lines.items[i];
+            for (size_t at = 1; at < line->words.count && hap_spend(config, 1); at++) {
+                if (!same(word(line, 0), "stick-table") && strstr(word(line, at), text) != NULL) {
+                    return true;
+                }
+            }
+        }
+    }
+    return false;
+}
+
 const char *hap_between(struct config *config, const char *text, const char *head, const char *tail)
 {
     text = after(text, head);
@@ -48,8 +103,7 @@ json_t *hap_duration(struct config *config, const struct line *line, const char 
     if (ms <= 0 || ms > INT32_MAX) {
         return json_string("24d"); /* 0 means no limit */
     }
-    long whole = ms < 1 ? 1 : (long)ms;
-    return whole % 1000 == 0 ? json_sprintf("%lds", whole / 1000) : json_sprintf("%ldms", whole);
+    return hap_time(MAX((long)ms, 1L));
 }
 
 struct line *hap_setting(const struct section *section, const char *key)
@@ -235,10 +289,10 @@ static void change_environment(struct config *config, struct line *line)
         json_t *kept = *keyword == 'r' ? hap_keep(config, json_object()) : config->environment;
         for (size_t i = 1; i < line->words.count; i++) {
             if (*keyword == 'r') {
-                put(kept, word(line, i),
+                put(kept, hap_take(line, i),
                     json_incref(json_object_get(config->environment, word(line, i))));
             } else {
-                (void)json_object_del(kept, word(line, i));
+                (void)json_object_del(kept, hap_take(line, i));
             }
         }
         config->environment = kept;
@@ -276,14 +330,16 @@ static bool open_section(struct config *config, struct line *line, json_t *defau
     if (is_defaults) {
         draft_map_set(defaults, "", section);
         draft_map_set(defaults, word(line, 1), section);
-    } else if (same(word(line, 0), "userlist")) {
-        draft_map_set(config->userlists, word(line, 1), section);
     } else if (among(word(line, 0), "backend listen")) {
         if (hap_find(config->backends, word(line, 1)) != NULL) {
             LOST(config, line, "backend %s is defined twice", word(line, 1));
             return false;
         }
         draft_map_set(config->backends, word(line, 1), section);
+    } else if (hap_section(config, word(line, 0), word(line, 1)) == NULL) {
+        draft_map_set(config->named, hap_printf(config, "%s %s", word(line, 0), word(line, 1)),
+                      section);
+        draft_map_set(config->named, word(line, 0), section);
     }
     return true;
 }
@@ -291,6 +347,7 @@ static bool open_section(struct config *config, struct line *line, json_t *defau
 static bool add_line(struct config *config, struct line *line, json_t *defaults)
 {
     modernize(config, line);
+    line->taken = hap_new(config, line->words.count);
     const char *keyword = word(line, 0);
     if (among(keyword, "global defaults frontend backend listen userlist peers resolvers mailers "
                        "cache program ring http-errors fcgi-app log-forward crt-store traces acme "

@@ -17,6 +17,7 @@ struct line {
     const char *file; /* NULL: config.file */
     size_t number;
     struct list words;
+    bool *taken;   /* for each word, whether it has had its effect; NULL in a derived line */
     bool used;     /* translated or reported */
     bool variable; /* refers to an environment variable that is not set */
     bool splits;   /* a header edit that needs routes for its cases instead of `when` */
@@ -157,21 +158,20 @@ struct config {
     json_t *hosts;    /* the Host patterns that name a port */
     json_t *samples;  /* the index of samples.c, which builds it on first use */
     struct import_inputs inputs;
-    json_t *environment;  /* name to value */
-    json_t *files;        /* path to the result of inputs.read */
-    json_t *certificates; /* real path to the name of the Certificate */
-    json_t *userlists;    /* name to section */
-    json_t *networks;     /* the index of networks.c */
-    size_t paid_hosts;    /* those that have raised the budget */
-    bool compact;         /* the output may have `when`, AddressLists and aliases */
-    bool one_table;       /* HTTP routes test the Host, so that hosts need no copies of rules */
-    bool starts_again;    /* the walk has marked a line that splits */
-    const char *server_tls_min; /* ssl-min-ver of ssl-default-server-options, or NULL */
-    const char *server_ciphers; /* ssl-default-server-ciphers, or NULL */
-    bool has_dhe;               /* the global section has Diffie-Hellman parameters */
-    bool skip_verify;           /* ssl-server-verify none */
-    bool listener_taken;        /* by an earlier file */
-    struct port_span range;     /* of the bind whose TcpRoute is being derived, or all zero */
+    json_t *environment;     /* name to value */
+    json_t *files;           /* path to the result of inputs.read */
+    json_t *certificates;    /* real path to the name of the Certificate */
+    json_t *named;           /* the index of hap_section */
+    json_t *networks;        /* the index of networks.c */
+    size_t paid_hosts;       /* those that have raised the budget */
+    bool compact;            /* the output may have `when`, AddressLists and aliases */
+    bool one_table;          /* HTTP routes test the Host, so that hosts need no copies of rules */
+    bool starts_again;       /* the walk has marked a line that splits */
+    json_t *server_defaults; /* the options that the global section gives all servers */
+    bool has_dhe;            /* the global section has Diffie-Hellman parameters */
+
+    bool listener_taken;    /* by an earlier file */
+    struct port_span range; /* of the bind whose TcpRoute is being derived, or all zero */
     struct draft draft;
 };
 
@@ -180,12 +180,16 @@ static inline const char *word(const struct line *line, size_t idx)
     return line != NULL && idx < line->words.count ? line->words.items[idx] : "";
 }
 
-#define PLACE(config, at)                                                                          \
-    ((struct import_place){(at)->file != NULL ? (at)->file : (config)->file, (at)->number})
+static inline struct import_place hap_place(const struct config *config, const struct line *line)
+{
+    return (struct import_place){line->file != NULL ? line->file : config->file, line->number};
+}
+
 #define REPORT(config, at, kind, ...)                                                              \
-    import_note((config)->import, kind, PLACE(config, at), __VA_ARGS__)
+    import_note((config)->import, kind, hap_place(config, at), __VA_ARGS__)
 #define NOTE(config, at, ...) REPORT(config, at, IMPORT_NOTE, __VA_ARGS__)
-#define LOST(config, at, ...) REPORT(config, at, IMPORT_ERROR, __VA_ARGS__)
+/* The error accounts for all words of the line. */
+#define LOST(config, at, ...) REPORT(config, hap_take_all(at), IMPORT_ERROR, __VA_ARGS__)
 
 #define hap_spend(config, work)        draft_spend(&(config)->draft, work)
 #define hap_new(config, size)          draft_new(&(config)->draft, size)
@@ -202,6 +206,16 @@ static inline const char *word(const struct line *line, size_t idx)
 #define hap_number                     draft_number
 
 /* config.c */
+/* A translator takes a word when it gives it its effect, or reports it. These accept a NULL line.
+ */
+const char *hap_take(const struct line *line, size_t idx);
+const struct line *hap_take_all(const struct line *line);
+const char *hap_take_option(const struct line *line, size_t from, const char *name);
+struct line *hap_line(struct config *config, const struct line *origin, const char *const *words);
+/* Not for backends and defaults. With a NULL name, it finds any section of the kind. */
+struct section *hap_section(struct config *config, const char *kind, const char *name);
+/* Whether an argument in the section or its defaults contains the text. Tables do not count. */
+bool hap_mentions(struct config *config, const struct section *section, const char *text);
 size_t hap_position(const struct line *line, size_t from, const char *words); /* or the count */
 const char *hap_option(const struct line *line, size_t from,
                        const char *name); /* its value or "" */
@@ -215,6 +229,11 @@ const char *hap_getenv(struct config *config, const struct line *line, const cha
 void hap_read_environment(struct config *config);
 /* `defaults` carries the defaults sections from one file to the next. */
 bool hap_parse(struct config *config, const struct haproxy_source *source, json_t *defaults);
+
+static inline json_t *hap_time(long ms)
+{
+    return ms % 1000 == 0 ? json_sprintf("%lds", ms / 1000) : json_sprintf("%ldms", ms);
+}
 
 static inline bool hap_is_subdomain_test(const struct test *test)
 {
@@ -269,8 +288,8 @@ struct list *hap_file_lines(struct config *config, const struct line *line, cons
 json_t *hap_certificates(struct config *config, const struct line *line, const char *path);
 
 /* policy.c: reads an ACL on credentials or on a counter as a POLICY test, if it is one. */
-bool hap_read_policy(struct config *config, const struct section *section, const struct line *line,
-                     size_t at, size_t end, struct test *test);
+bool hap_read_policy(struct config *config, const struct line *line, size_t at, size_t end,
+                     struct test *test);
 
 /* One port of a frontend. */
 struct entry {
@@ -334,6 +353,8 @@ struct keyword {
 /* keywords.c: each returns NULL for a keyword that HAProxy does not have there. */
 const struct keyword *hap_keyword(const char *section, const char *first, const char *second);
 const struct keyword *hap_bind_keyword(const char *name, bool *ret_has_value);
+/* The number of words that every line with this first word has. A translator must take the rest. */
+size_t hap_fixed_words(const char *first);
 
 /* report.c: adds a note or an error for each line that is not marked as used. */
 void hap_report_lines(struct config *config);
@@ -341,6 +362,8 @@ void hap_report_lines(struct config *config);
 bool hap_is_understood(struct config *config, const struct section *proxy);
 /* Whether a keyword with KEYWORD_CLOSES is in effect. */
 bool hap_must_close(struct config *config, struct section *frontend);
+/* The option that selects the type of health check, or NULL. */
+struct line *hap_check_type(struct config *config, const struct section *backend);
 bool hap_only_statistics(const struct section *section);
 
 #endif

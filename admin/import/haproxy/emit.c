@@ -18,7 +18,7 @@ enum { HOST_WORK = 128 << 10, PAID_HOSTS_MAX = 10000 };
 const char *hap_emit(struct config *config, const char *kind, const char *text,
                      const struct line *line, json_t *spec)
 {
-    return import_add(config->import, kind, text, PLACE(config, line), spec);
+    return import_add(config->import, kind, text, hap_place(config, line), spec);
 }
 
 /* A Passthrough route has no match, so a suffix of the server name becomes a wildcard host. */
@@ -212,6 +212,13 @@ static struct derived close_handshakes(struct config *config, const struct bind 
     return derived;
 }
 
+bool hap_only_forwards(struct config *config, const struct list *results)
+{
+    const json_t *spec = ((const struct result *)results->items[0])->spec;
+    return results->count == 1 &&
+           json_equal(spec, draft_pick(&config->draft, spec, "host to timeouts retries"));
+}
+
 static struct bind *loop_target(const struct frontends *all, const struct result *result)
 {
     const json_t *target = json_array_get(json_object_get(result->spec, "to"), 0);
@@ -233,13 +240,8 @@ static struct derived derive(struct frontends *all, const struct bind *bind, con
             hap_put_settings(all, bind, result->spec);
             continue;
         }
-        bool plain =
-            derived.results.count == 1 && !hap_terminates_tls(bind) && bind->entry.tls != NULL;
-        for (void *at = json_object_iter(result->spec); at != NULL;
-             at = json_object_iter_next(result->spec, at)) {
-            plain &= among(json_object_iter_key(at), "host to timeouts retries");
-        }
-        if (!plain) {
+        if (hap_terminates_tls(bind) || bind->entry.tls == NULL ||
+            !hap_only_forwards(config, &derived.results)) {
             LOST(config, result->line,
                  "address lists and limits cannot be merged with the routes of %s, so %s is closed",
                  word(target->entry.frontend->head, 1), host);
@@ -304,7 +306,7 @@ void hap_emit_hosts(struct frontends *all, const struct list *binds)
             for (size_t j = 0; j < derived.results.count; j++) {
                 const struct result *result = derived.results.items[j];
                 line = result->line;
-                route_table_add(table, result->spec, PLACE(config, line));
+                route_table_add(table, result->spec, hap_place(config, line));
             }
             route_tables_put(by_host, table);
         }

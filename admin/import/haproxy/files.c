@@ -70,7 +70,7 @@ static const char *emit_certificate(struct config *config, const struct line *li
                  hap_printf(config, "%s", info->names[i]));
     }
     tls_cert_unref(certificate);
-    import_note_private_key(config->import, PLACE(config, line));
+    import_note_private_key(config->import, hap_place(config, line));
     return name;
 }
 

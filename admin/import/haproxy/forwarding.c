@@ -52,15 +52,14 @@ static void read_forwardfor(struct config *config, const struct line *line, stru
     for (size_t at = 2; at < line->words.count; at++) {
         const char *value = word(line, at + 1);
         json_t *network = same(word(line, at), "except") ? network_of(config, value) : NULL;
-        if (same(word(line, at), "if-none")) {
+        if (same(hap_take(line, at), "if-none")) {
             if_none = true;
         } else if (same(word(line, at), "header") && *value != '\0') {
-            both->name = value;
-            at++;
+            both->name = hap_take(line, ++at);
         } else if (network != NULL) {
             both->except = both->except != NULL ? both->except : hap_keep(config, json_array());
             (void)json_array_append(both->except, network);
-            at++;
+            (void)hap_take(line, ++at);
         } else {
             LOST(config, line, "option forwardfor does not take \"%s\" here", word(line, at));
         }
@@ -104,18 +103,20 @@ struct test *hap_forwardfor_exception(struct config *config, const struct sectio
 
 /* ---- compression ---- */
 
+enum { TYPES_MAX = 64 };
+
 static const struct line *compression_line(const struct section *frontend,
                                            const struct section *backend, const char *key,
                                            const char *alias)
 {
     const struct line *lines[] = {hap_setting(backend, key), hap_setting(backend, alias),
                                   hap_setting(frontend, key), hap_setting(frontend, alias)};
+    const struct line *first = NULL;
     for (size_t i = 0; i < ARRAY_LEN(lines); i++) {
-        if (lines[i] != NULL) {
-            return lines[i];
-        }
+        first = first != NULL ? first : lines[i];
+        (void)hap_take_all(lines[i] != first ? lines[i] : NULL); /* it is overridden */
     }
-    return NULL;
+    return first;
 }
 
 static void put_compression(struct config *config, json_t *spec, const struct section *frontend,
@@ -123,35 +124,45 @@ static void put_compression(struct config *config, json_t *spec, const struct se
 {
     const char *key = "compression direction";
     const struct line *line = compression_line(frontend, backend, key, key);
-    if (line != NULL && !same(word(line, 2), "response")) {
+    if (line != NULL && !same(hap_take(line, 2), "response")) {
         LOST(config, line, "Skein does not compress requests");
     }
     line = compression_line(frontend, backend, "compression algo", "compression algo-res");
-    if (line == NULL || (line->words.count == 3 && same(word(line, 2), "identity"))) {
+    if (line == NULL || (line->words.count == 3 && same(hap_take(line, 2), "identity"))) {
         return;
     }
-    if (hap_position(line, 2, "gzip") == line->words.count) {
-        REPORT(config, line, IMPORT_PROTOCOL, "responses are compressed with gzip instead");
+    bool has_gzip = hap_position(line, 2, "gzip") < line->words.count;
+    for (size_t at = 2; among(word(line, at), "gzip identity deflate raw-deflate"); at++) {
+        if (!same(hap_take(line, at), "gzip")) {
+            REPORT(config, line, has_gzip ? IMPORT_APPROXIMATION : IMPORT_PROTOCOL,
+                   "responses are compressed with gzip instead");
+        }
     }
     json_t *compression = hap_object(spec, "compression");
     put(compression, "algorithms", json_pack("[s]", "Gzip"));
     line = compression_line(frontend, backend, "compression type", "compression type-res");
     size_t unmatchable = 0;
     for (size_t i = 2; *word(line, i) != '\0' && hap_spend(config, 64); i++) {
-        const char *type = word(line, i);
-        size_t len = strcspn(type, ";");
-        if (memchr(type, ',', len) != NULL) {
-            NOTE(config, line, "the type %s has a comma and matches no response, as in HAProxy",
-                 type);
+        const char *type = hap_take(line, i);
+        char *start = hap_printf(config, "%.*s", (int)strcspn(type, ";"),
+                                 type); /* HAProxy compares the start of the type */
+        if (hap_matches(config, "(?:application|audio|font|image|text|video)/?|[\\w.+*-]+/",
+                        start) > 0) {
+            start = hap_printf(config, "%.*s/*", (int)strcspn(start, "/"), start);
+        }
+        if (hap_matches(config, "[\\w.+*-]{1,127}/[\\w.+*!#$&^-]+", start) <= 0) {
+            NOTE(config, line, "the type %s %smatches no response, as in HAProxy", type,
+                 strchr(start, ',') != NULL ? "has a comma and " : "");
             unmatchable++;
-        } else if (memchr(type, '/', len) != NULL) { /* HAProxy compares the start of the type */
-            (void)json_array_append_new(
-                hap_array(compression, "mimeTypes"),
-                json_sprintf("%.*s%s", (int)len, type, type[len - 1] == '/' ? "*" : ""));
+        } else if (json_array_size(hap_array(compression, "mimeTypes")) == TYPES_MAX) {
+            REPORT(config, line, IMPORT_PROTOCOL, "only the first %d types are compressed",
+                   TYPES_MAX);
+        } else {
+            (void)json_array_append_new(hap_array(compression, "mimeTypes"), json_string(start));
         }
     }
     key = "compression minsize-res";
-    long size = hap_number(word(compression_line(frontend, backend, key, key), 2));
+    long size = hap_number(hap_take(compression_line(frontend, backend, key, key), 2));
     put(compression, "minBytes", size > 0 ? json_integer(size) : NULL);
     if (unmatchable > 0 && !has_member(compression, "mimeTypes")) {
         (void)json_object_del(spec, "compression");

@@ -34,8 +34,9 @@ struct frontends {
     json_t *loops;       /* stand-in for the name of a Backend to the bind that it leads to */
     json_t *tls_options; /* of ssl-default-bind-options */
     json_t *error_files; /* path to its errorPage, or to null */
-    json_t *page_sets;   /* name to http-errors section */
-    struct list ranges;  /* binds.c: those that are not yet in `ports` */
+
+    struct list ranges;            /* binds.c: those that are not yet in `ports` */
+    struct list quic;              /* binds.c: the binds for HTTP/3 */
     struct port_set *range_starts; /* see hap_plan_range */
     const char *crt_base;
     const char *ca_base;
@@ -73,6 +74,8 @@ void hap_put_settings(struct frontends *all, const struct bind *bind, json_t *sp
 
 /* emit.c */
 void hap_emit_hosts(struct frontends *all, const struct list *binds); /* of one frontend */
+/* Whether the results are one route without conditions or limits. There must be a result. */
+bool hap_only_forwards(struct config *config, const struct list *results);
 /* The specs for the connections of a TcpRoute, or for the clients of a bind that use no TLS. */
 struct list hap_derive_connections(struct frontends *all, struct bind *bind);
 

@@ -3,7 +3,7 @@
  */
 #include "admin/import/haproxy/haproxy.h"
 
-#include "admin/import/haproxy/config.h"
+#include "admin/import/haproxy/backend.h"
 #include "node/base/user_text.h"
 
 #include <ctype.h>
@@ -32,7 +32,7 @@ static void read_limit(struct config *config, struct line *line)
                                                                    : 0);
     for (size_t i = 0; i < ARRAY_LEN(limits); i++) {
         if (same(word(line, 0), limits[i].keyword) && value > limits[i].usual) {
-            import_need_setting(config->import, PLACE(config, line), limits[i].field,
+            import_need_setting(config->import, hap_place(config, line), limits[i].field,
                                 hap_printf(config, "%ld", MIN(value, limits[i].most)));
             line->used = true;
         }
@@ -49,19 +49,18 @@ static void read_global(struct config *config, const struct section *section)
     for (size_t i = 0; same(word(section->head, 0), "global") && i < section->lines.count; i++) {
         struct line *line = section->lines.items[i];
         read_limit(config, line);
-        if (same(word(line, 0), "ssl-default-server-options") &&
-            *hap_option(line, 1, "ssl-min-ver") != '\0') {
-            config->server_tls_min = hap_option(line, 1, "ssl-min-ver");
-            line->used = true;
+        if (same(word(line, 0), "ssl-default-server-options")) {
+            hap_read_server_options(config, line, 1, config->server_defaults);
         }
         if (same(word(line, 0), "ssl-default-server-ciphers") && config->import->is_strict &&
             !same(word(line, 1), "PROFILE=SYSTEM")) {
-            config->server_ciphers = word(line, 1);
+            put(config->server_defaults, "ciphers", json_string(word(line, 1)));
             line->used = true;
         }
         config->has_dhe |= among(word(line, 0), "ssl-dh-param-file tune.ssl.default-dh-param");
         if (same(word(line, 0), "ssl-server-verify")) {
-            config->skip_verify = same(word(line, 1), "none");
+            put(config->server_defaults, "verify",
+                json_string(same(word(line, 1), "none") ? "none" : "required"));
             line->used = among(word(line, 1), "none required") && line->words.count == 2;
         }
     }
@@ -176,7 +175,8 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
     config.files = hap_keep(&config, json_object());
     config.certificates = hap_keep(&config, json_object());
     config.networks = hap_keep(&config, json_object());
-    config.userlists = hap_keep(&config, json_object());
+    config.server_defaults = hap_keep(&config, json_object());
+    config.named = hap_keep(&config, json_object());
     size_t before = json_array_size(import->objects);
     const struct import counts = *import;
     json_t *notes = hap_keep(&config, json_copy(import->notes));

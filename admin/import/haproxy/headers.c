@@ -322,7 +322,7 @@ struct list *hap_forwarded_lines(struct config *config, const struct section *se
                       hap_setting(section, "default_backend") == NULL);
     size_t count = line->words.count;
     for (size_t i = 2; i < count; i++) {
-        supported &= among(word(line, i), "proto for");
+        supported &= among(hap_take(line, i), "proto for");
     }
     if (!supported || (count > 2 && hap_position(line, 2, "for") == count)) {
         return NULL;

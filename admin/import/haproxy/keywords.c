@@ -116,9 +116,12 @@ static const struct keyword keywords[] = {
     /* Timeouts. */
     {"proxy", "timeout", ON_DEMAND, BOTH,
      "check client client-fin connect queue server server-fin tunnel", NULL},
-    {"proxy", "timeout", HARMLESS, BOTH, "http-request client-hs",
+    {"proxy", "timeout", IMPORT_SETTINGS, FRONT, "client-hs",
      "see timeouts.clientHeader of Settings"},
-    {"proxy", "timeout", HARMLESS, BOTH, "http-keep-alive", "see timeouts.keepAlive of Settings"},
+    {"proxy", "timeout", IMPORT_SETTINGS, FRONT | HTTP, "http-request",
+     "see timeouts.clientHeader of Settings"},
+    {"proxy", "timeout", IMPORT_SETTINGS, FRONT | HTTP, "http-keep-alive",
+     "see timeouts.keepAlive of Settings"},
     {"proxy", "timeout", HARMLESS, BOTH, "tarpit", NULL},
 
     /* Other keywords of proxies. */
@@ -142,7 +145,7 @@ static const struct keyword keywords[] = {
      "the cluster stores the state of endpoints"},
     {"proxy", NULL, IMPORT_LIMITS, FRONT, "rate-limit",
      "clients queue only at listen.maxConnections of a node"},
-    {"proxy", NULL, HARMLESS, BOTH, "maxconn",
+    {"proxy", NULL, IMPORT_LIMITS, FRONT, "maxconn",
      "clients queue only at listen.maxConnections of a node, or at the maxconn of a server"},
     {"proxy", NULL, IMPORT_STATUS, BOTH | HTTP | ADDS, "errorloc errorloc302 errorloc303",
      "see errorPages of a Route or of Settings"},
@@ -231,4 +234,26 @@ const struct keyword *hap_bind_keyword(const char *name, bool *ret_has_value)
     }
     *ret_has_value = false;
     return NULL;
+}
+
+size_t hap_fixed_words(const char *first)
+{
+    static const char *const by_count[] = {
+        [2] = "acl balance bind ca-base compression cookie crt-base default_backend errorfiles "
+              "filter group "
+              "http-after-response http-check http-request http-response http-send-name-header "
+              "max-age max-object-size mode monitor-uri option process-vary retries source "
+              "ssl-default-bind-ciphers "
+              "ssl-default-bind-ciphersuites ssl-default-bind-curves ssl-default-server-ciphers "
+              "ssl-server-verify "
+              "stats tcp-check total-max-size tune.bufsize tune.http.maxhdr unique-id-format "
+              "unique-id-header user",
+        [3] = "errorfile hold nameserver presetenv server setenv stick tcp-request timeout",
+        [4] = "server-template",
+    };
+    size_t count = ARRAY_LEN(by_count) - 1;
+    while (count > 1 && !among(first, by_count[count])) {
+        count--;
+    }
+    return count;
 }

@@ -10,18 +10,6 @@
 
 #define TOKEN_BYTES "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
 
-struct line *hap_line(struct config *config, const struct line *origin, const char *const *words)
-{
-    struct line *line = hap_new(config, sizeof(*line));
-    line->file = origin->file;
-    line->number = origin->number;
-    line->variable = origin->variable;
-    for (; *words != NULL; words++) {
-        hap_push(config, &line->words, unconst(*words));
-    }
-    return line;
-}
-
 /* Splits "^Name: rest". Returns the rest without the blank, or NULL. */
 static const char *split_header(struct config *config, const char *text, const char **name)
 {

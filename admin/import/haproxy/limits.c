@@ -151,21 +151,6 @@ static const char *find_tracking(struct config *config, const struct section *se
                                                          : NULL;
 }
 
-static bool mentions(struct config *config, const struct section *section, const char *name)
-{
-    for (const struct section *up = section; up != NULL; up = up->defaults) {
-        for (size_t i = 0; i < up->lines.count; i++) {
-            const struct line *line = up->lines.items[i];
-            for (size_t at = 1; at < line->words.count && hap_spend(config, 8); at++) {
-                if (!same(word(line, 0), "stick-table") && strstr(word(line, at), name) != NULL) {
-                    return true;
-                }
-            }
-        }
-    }
-    return false;
-}
-
 /* Skein would not count the requests of a section that tracks the table but has no limit. */
 static const char *check_other_sections(struct config *config, const struct section *section,
                                         const char *table, const char *name)
@@ -175,7 +160,7 @@ static const char *check_other_sections(struct config *config, const struct sect
         for (size_t j = 0; other != section && j < other->lines.count && hap_spend(config, 8);
              j++) {
             const char *tracked = tracked_table(other, other->lines.items[j]);
-            if (tracked != NULL && same(tracked, table) && !mentions(config, other, name)) {
+            if (tracked != NULL && same(tracked, table) && !hap_mentions(config, other, name)) {
                 return "a table that also counts the requests of a section without this limit";
             }
         }
@@ -250,6 +235,16 @@ static const char *put_key(struct config *config, json_t *limit, const struct se
 
 static const char *check_table(struct config *config, const struct line *table, const json_t *limit)
 {
+    for (size_t at = 1; at < table->words.count; at++) {
+        const char *name = word(table, at);
+        if (among(name, "size nopurge srvkey")) {
+            REPORT(config, table, IMPORT_TUNING, "stick-table option %s is left out",
+                   hap_take(table, at));
+        }
+        if (among(name, "type len expire store peers size srvkey")) {
+            (void)hap_take_option(table, at++, name);
+        }
+    }
     const char *expiry = hap_option(table, 1, "expire");
     long lifetime = *expiry != '\0'
                         ? hap_milliseconds(hap_keep(config, hap_duration(config, table, expiry)))
@@ -374,13 +369,10 @@ static bool line_covers(struct config *config, const struct list *rules, const s
 static struct list header_exists(struct config *config, struct section *section,
                                  const struct line *origin, const char *header)
 {
-    const char *const words[] = {"if", "{",     hap_printf(config, "req.hdr(%s)", header),
-                                 "-m", "found", "}"};
-    struct line *line = hap_new(config, sizeof(*line));
-    line->number = origin->number;
-    for (size_t i = 0; i < ARRAY_LEN(words); i++) {
-        hap_push(config, &line->words, unconst(words[i]));
-    }
+    const char *const words[] = {
+        "if", "{", hap_printf(config, "req.hdr(%s)", header), "-m", "found", "}", NULL};
+    struct line *line = hap_line(config, origin, words);
+    line->variable = false;
     struct list any = hap_condition(config, section, line, 0);
     return any.count > 0 ? *(struct list *)any.items[0] : (struct list){0};
 }
@@ -389,7 +381,7 @@ static struct list header_exists(struct config *config, struct section *section,
 static void add_rule(struct config *config, struct list *rules, const struct rule *rule,
                      const struct list *more, struct test last)
 {
-    struct rule *copy = memcpy(hap_new(config, sizeof(*copy)), rule, sizeof(*rule));
+    struct rule *copy = hap_copy_rule(config, rule);
     copy->tests = (struct list){0};
     last.policy = last.policy != NULL ? hap_keep(config, json_deep_copy(last.policy)) : NULL;
     for (size_t i = 0; i < rule->tests.count + more->count; i++) {
@@ -523,9 +515,6 @@ void hap_resolve_limits(struct config *config, struct section *section)
         } else {
             hap_push(config, &rules, rule);
         }
-    }
-    for (size_t i = 0; i < rules.count; i++) {
-        ((struct rule *)rules.items[i])->order = i;
     }
     section->rules = rules;
 }

@@ -106,12 +106,7 @@ static const char *non_tls_backend(struct frontends *all, struct bind *bind)
         if (*name == '\0' || hap_find(all->loops, name) != NULL) {
             continue;
         }
-        bool plain = results.count == 1;
-        for (void *at = json_object_iter(result->spec); at != NULL;
-             at = json_object_iter_next(result->spec, at)) {
-            plain &= among(json_object_iter_key(at), "host to timeouts retries");
-        }
-        if (plain) {
+        if (hap_only_forwards(all->config, &results)) {
             return name;
         }
         LOST(all->config, result->line,
@@ -160,7 +155,7 @@ static void use_node_listener(struct frontends *all, struct bind *bind, const ch
         value = hap_printf(config, "%s%s\"%s%s%s:%s\"", value, i > 0 ? ", " : "", ipv6 ? "[" : "",
                            address, ipv6 ? "]" : "", bind->entry.port != 0 ? port : "PORT");
         if (same(address, "::")) {
-            import_add_ipv6(config->import, PLACE(config, bind->line), bind->entry.tls != NULL);
+            import_add_ipv6(config->import, hap_place(config, bind->line), bind->entry.tls != NULL);
         } else if (ipv6 && !has_address(bind, "::")) {
             REPORT(config, bind->line, IMPORT_LISTENERS,
                    "%s is served only if listen.%s of the node has it", address,

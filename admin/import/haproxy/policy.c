@@ -22,19 +22,22 @@ static json_t *read_users(struct config *config, struct section *userlist,
     for (size_t i = 0; i < userlist->lines.count && hap_spend(config, 256); i++) {
         struct line *line = userlist->lines.items[i];
         line->used = true;
+        const char *related =
+            hap_take_option(line, 2, same(word(line, 0), "user") ? "groups" : "users");
         bool member = groups->count == 0;
         for (size_t j = 0; j < groups->count && config->draft.budget > 0; j++) {
             const char *name = groups->items[j];
             const struct line *group =
                 hap_find(userlist->settings, hap_printf(config, "group %s", name));
-            member |= is_listed(config, hap_option(line, 2, "groups"), name) ||
+            member |= is_listed(config, related, name) ||
                       is_listed(config, hap_option(group, 2, "users"), word(line, 1));
         }
+        size_t at = hap_position(line, 2, "password insecure-password");
+        const char *password = hap_take_option(line, 2, "password insecure-password");
         if (member && same(word(line, 0), "user")) {
-            size_t at = hap_position(line, 2, "password insecure-password");
             const char *entry =
                 hap_printf(config, "%s:%s%s", word(line, 1),
-                           same(word(line, at), "password") ? "" : "{PLAIN}", word(line, at + 1));
+                           same(word(line, at), "password") ? "" : "{PLAIN}", password);
             complete &= !line->variable && at < line->words.count &&
                         strpbrk(entry, "\r\n") == NULL && strchr(word(line, 1), ':') == NULL;
             (void)buf_printf(&text, "%s\n", entry);
@@ -46,17 +49,17 @@ static json_t *read_users(struct config *config, struct section *userlist,
     return users;
 }
 
-bool hap_read_policy(struct config *config, const struct section *section, const struct line *line,
-                     size_t at, size_t end, struct test *test)
+bool hap_read_policy(struct config *config, const struct line *line, size_t at, size_t end,
+                     struct test *test)
 {
-    (void)section;
+
     char *rest = hap_printf(config, "%s", word(line, at));
     const char *fetch = strsep(&rest, "(");
     const char *argument = rest != NULL ? hap_between(config, rest, "", ")") : "";
     if (argument == NULL || line->variable || at >= end) {
         return false;
     }
-    struct section *userlist = hap_find(config->userlists, argument);
+    struct section *userlist = hap_section(config, "userlist", argument);
     struct list groups = {line->words.items + at + 1, end - at - 1};
     if (userlist == NULL || !same(fetch, groups.count > 0 ? "http_auth_group" : "http_auth")) {
         return hap_read_counter(config, line, at, end, test);
@@ -207,14 +210,27 @@ static const struct rule *last_change(const struct view *view, const json_t *has
     if (among(on, "Header Cookie")) {
         return hap_last_edit(view, same(on, "Cookie") ? "cookie" : text_at(hash, "name"));
     }
+    bool reads_query = same(on, "Query") || has_member(hash, "text");
     for (size_t i = view->count; among(on, "Path Query") && i-- > 0;) {
         const struct rule *effect = view->effects[i];
-        if (effect->action == REWRITE &&
-            (same(on, "Path") ? effect->pattern != NULL : effect->value != NULL)) {
+        if (effect->action == REWRITE && ((same(on, "Path") && effect->pattern != NULL) ||
+                                          (reads_query && effect->value != NULL))) {
             return effect;
         }
     }
     return NULL;
+}
+
+void hap_put_hash_key(json_t *spec, const struct section *backend)
+{
+    const json_t *hash = json_object_get(hap_route_fields(backend), "hash");
+    put(spec, "hashKey", json_incref(json_object_get(hash, "text")));
+    if (has_member(hash, "pattern")) { /* the condition always holds, and only supplies the group */
+        put(spec, "hashKey",
+            json_sprintf("%%{match.%zu.1}", json_array_size(value_at(spec, "match.values"))));
+        (void)match_add_value(hap_object(spec, "match"), "values", text_at(hash, "text"), "Regex",
+                              text_at(hash, "pattern"), false);
+    }
 }
 
 bool hap_check_hash(const struct view *view, const struct section *backend)

@@ -96,6 +96,20 @@ bool hap_is_understood(struct config *config, const struct section *proxy)
     return mode == NULL || among(word(mode, 1), "http tcp");
 }
 
+struct line *hap_check_type(struct config *config, const struct section *backend)
+{
+    for (const struct section *up = backend; up != NULL; up = up->defaults) {
+        for (size_t i = up->lines.count; i-- > 0 && hap_spend(config, 8);) {
+            struct line *line = up->lines.items[i];
+            const struct keyword *row = same(word(line, 0), "option") ? keyword_of(up, line) : NULL;
+            if (row != NULL && (row->flags & KEYWORD_CHECK_TYPE) != 0) {
+                return line;
+            }
+        }
+    }
+    return NULL;
+}
+
 /* What the keywords of one proxy depend on. */
 struct proxy {
     struct section *section;
@@ -107,6 +121,7 @@ static struct proxy describe(struct config *config, struct section *section)
 {
     const char *kind = word(section->head, 0);
     struct proxy proxy = {.section = section,
+                          .check_type = hap_check_type(config, section),
                           .flags = (same(kind, "backend") ? 0U : KEYWORD_FRONTEND) |
                                    (json_object_size(section->emitted) > 0 ? KEYWORD_BACKEND : 0U) |
                                    (hap_applies_http(section) ? KEYWORD_HTTP : 0U)};
@@ -116,10 +131,6 @@ static struct proxy describe(struct config *config, struct section *section)
             if (among(word(line, 0), "server server-template default-server") &&
                 hap_position(line, 1, "check") < line->words.count) {
                 proxy.flags |= KEYWORD_CHECK;
-            } else if (proxy.check_type == NULL && same(word(line, 0), "option")) {
-                const struct keyword *row = keyword_of(up, line);
-                proxy.check_type =
-                    row != NULL && (row->flags & KEYWORD_CHECK_TYPE) != 0 ? line : NULL;
             }
         }
     }
@@ -185,21 +196,33 @@ static void report_essential(struct config *config, const struct line *line,
 enum { DEFAULT_HEAD_MS = 10000, DEFAULT_KEEP_ALIVE_MS = 300000 }; /* of Settings */
 enum { CAPACITY_MIN = 1000 }; /* a lower maxconn protects the servers, not HAProxy itself */
 
-/* The kind of difference if a line of a proxy is left out. */
-static enum import_kind kind_of(struct config *config, const struct section *section,
-                                const struct line *line, const struct keyword *row)
+/* Reports a line in effect whose loss a client could see. Others are left to report_line. */
+static void report_difference(struct config *config, struct line *line, const struct keyword *row)
 {
     const char *argument = word(line, 1);
-    if (same(word(line, 0), "timeout") &&
-        among(argument, "http-request client-hs http-keep-alive")) {
-        long ms = hap_milliseconds(hap_keep(config, hap_duration(config, line, word(line, 2))));
-        return ms > (same(argument, "http-keep-alive") ? DEFAULT_KEEP_ALIVE_MS : DEFAULT_HEAD_MS)
-                   ? IMPORT_TIMEOUTS
-                   : row->kind;
+    if (row->kind == IMPORT_SETTINGS) {
+        bool is_idle = same(argument, "http-keep-alive");
+        json_t *time = hap_keep(config, hap_duration(config, line, word(line, 2)));
+        line->used = hap_milliseconds(time) > (is_idle ? DEFAULT_KEEP_ALIVE_MS : DEFAULT_HEAD_MS);
+        if (line->used) {
+            import_need_setting(config->import, hap_place(config, line),
+                                is_idle ? "timeouts.keepAlive" : "timeouts.clientHeader",
+                                text_of(time));
+        }
+    } else if (same(word(line, 0), "maxconn")) {
+        line->used = hap_number(argument) > 0 && hap_number(argument) < CAPACITY_MIN;
+        if (line->used) {
+            REPORT(config, hap_take_all(line), IMPORT_LIMITS,
+                   "maxconn is left out: above %s concurrent connections, Skein serves the clients "
+                   "that HAProxy keeps waiting; see listen.maxConnections of a node, or the "
+                   "maxconn of a server",
+                   argument);
+        }
+    } else {
+        line->used = true;
+        REPORT(config, hap_take_all(line), row->kind, "%s is left out: %s", name_of(config, line),
+               row->hint);
     }
-    bool limits = same(word(line, 0), "maxconn") && !same(word(section->head, 0), "backend") &&
-                  hap_number(argument) > 0 && hap_number(argument) < CAPACITY_MIN;
-    return limits ? IMPORT_LIMITS : row->kind;
 }
 
 /* Adds the lines that it reports to `reported`. Returns false if there is one. */
@@ -216,17 +239,15 @@ static bool report_proxy(struct config *config, struct section *section, struct 
             struct line *line = up->lines.items[i];
             const struct keyword *row =
                 line->used || same(word(line, 0), "no") ? NULL : keyword_of(up, line);
-            enum import_kind kind = row != NULL ? kind_of(config, section, line, row) : IMPORT_NOTE;
-            if (kind == IMPORT_NOTE || kind == IMPORT_TUNING ||
+            if (row == NULL || row->kind == IMPORT_NOTE || row->kind == IMPORT_TUNING ||
                 !is_in_effect(config, &proxy, up, line, row)) {
                 continue;
             }
-            if (kind == IMPORT_ERROR) {
+            if (row->kind == IMPORT_ERROR) {
                 report_essential(config, line, row);
                 hap_push(config, reported, line);
             } else {
-                line->used = true;
-                REPORT(config, line, kind, "%s is left out: %s", name_of(config, line), row->hint);
+                report_difference(config, line, row);
             }
         }
     }
@@ -317,6 +338,19 @@ static const char *argument_error(const struct line *line)
                : "names no action of HAProxy";
 }
 
+/* Reports the words that neither the grammar of the keyword nor a translator accounts for. */
+static void report_words(struct config *config, const struct line *line)
+{
+    size_t at = same(word(line, 0), "no");
+    for (at += hap_fixed_words(word(line, at)); at < line->words.count; at++) {
+        if (!line->taken[at] && hap_spend(config, 64)) {
+            bool is_secret = same(word(line, 0), "user");
+            REPORT(config, line, IMPORT_ARGUMENT, "%s: the argument \"%.60s\" is left out",
+                   name_of(config, line), is_secret ? "(hidden)" : word(line, at));
+        }
+    }
+}
+
 static void report_line(struct config *config, const struct section *section, struct line *line,
                         bool imported)
 {
@@ -332,7 +366,9 @@ static void report_line(struct config *config, const struct section *section, st
     } else if (error != NULL) {
         LOST(config, line, "%s %s", name_of(config, line), error);
     } else if (line->used || (row->flags & KEYWORD_SILENT) != 0 || same(word(line, 0), "no")) {
-        return;
+        if (imported && (line->used || row->head != NULL)) {
+            report_words(config, line);
+        }
     } else if (row->kind == IMPORT_ERROR && !in_proxy) {
         report_essential(config, line, row);
     } else if (imported && row->kind != IMPORT_NOTE && row->kind != IMPORT_ERROR) {

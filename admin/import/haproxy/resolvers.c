@@ -88,11 +88,9 @@ static json_t *read_section(struct config *config, struct section *section)
 
 static json_t *fields_of(struct config *config, const char *name)
 {
-    for (size_t i = 0; *name != '\0' && i < config->sections.count && hap_spend(config, 8); i++) {
-        struct section *section = config->sections.items[i];
-        if (same(word(section->head, 0), "resolvers") && same(word(section->head, 1), name)) {
-            return read_section(config, section);
-        }
+    struct section *section = *name != '\0' ? hap_section(config, "resolvers", name) : NULL;
+    if (section != NULL) {
+        return read_section(config, section);
     }
     /* HAProxy makes the section "default" from /etc/resolv.conf. */
     return *name == '\0' || same(name, "default") ? hap_keep(config, json_object()) : NULL;

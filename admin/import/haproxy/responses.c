@@ -147,18 +147,6 @@ static const char *read_error_file(struct config *config, json_t *spec, const st
     return NULL;
 }
 
-/* The errorfile line for a status in an http-errors section, or NULL. */
-static const struct line *named_error_file(struct config *config, const char *name, long status)
-{
-    for (size_t i = 0; i < config->sections.count && hap_spend(config, 8); i++) {
-        struct section *section = config->sections.items[i];
-        if (same(word(section->head, 0), "http-errors") && same(word(section->head, 1), name)) {
-            return hap_setting(section, hap_printf(config, "errorfile %ld", status));
-        }
-    }
-    return NULL;
-}
-
 static const char *read_payload(struct config *config, const struct section *section,
                                 const struct rule *rule, const char *kind, const char *operand)
 {
@@ -166,8 +154,8 @@ static const char *read_payload(struct config *config, const struct section *sec
     long status = (long)json_integer_value(json_object_get(respond, "status"));
     if (among(kind, "errorfile errorfiles default-errorfiles")) {
         const struct line *named =
-            *kind == 'd' ? hap_setting(section, hap_printf(config, "errorfile %ld", status))
-                         : named_error_file(config, operand, status);
+            hap_setting(*kind == 'd' ? section : hap_section(config, "http-errors", operand),
+                        hap_printf(config, "errorfile %ld", status));
         (void)json_object_del(respond, "contentType");
         (void)json_object_del(rule->value, "headers");
         if (same(kind, "errorfile") || named != NULL) {

@@ -49,6 +49,11 @@ void hap_put_passive_check(struct config *config, json_t *spec, const struct sec
                    "its observe options differ from the first server's, which apply");
         }
     }
+    if (has_member(leader->options, "observe") &&
+        same(server_option(leader, "on-error"), "fastinter")) {
+        REPORT(config, leader->line, IMPORT_APPROXIMATION,
+               "errors in traffic do not make the probes faster");
+    }
     const json_t *check = json_object_get(spec, "healthCheck");
     if (limit == 0 || check == NULL) {
         return;
@@ -141,8 +146,9 @@ static void put_causes(struct config *config, json_t *retries, const struct line
         (void)json_array_append_new(hap_array(retries, "on"), json_string("Status"));
     }
     for (size_t at = 1; at < line->words.count && hap_spend(config, 64); at++) {
-        if (!among(word(line, at), ALL_CAUSES " 401 403 404 408 421 425 429 501 0rtt-rejected none "
-                                              "all-retryable-errors")) {
+        if (!among(hap_take(line, at),
+                   ALL_CAUSES " 401 403 404 408 421 425 429 501 0rtt-rejected none "
+                              "all-retryable-errors")) {
             LOST(config, line, "retry-on %s is not supported", word(line, at));
         }
     }
@@ -160,7 +166,8 @@ static long retries_of(const struct section *backend)
 static long first_move(const struct section *backend, const json_t *spec, long retries)
 {
     const struct line *line = hap_setting(backend, "option redispatch");
-    const char *interval = *word(line, 2) != '\0' ? word(line, 2) : "-1";
+    bool has_interval = hap_number(word(line, 2) + (*word(line, 2) == '-')) >= 0;
+    const char *interval = has_interval ? hap_take(line, 2) : "-1";
     bool is_persistent = has_member(hap_route_fields(backend), "sticky") ||
                          hap_find(backend->settings, "stick") != NULL || backend->chosen != NULL;
     /* A map-based hash chooses the same server again. */
@@ -236,6 +243,8 @@ void hap_put_retries(struct config *config, json_t *spec, const struct section *
     put(retries, "attempts", json_integer(MIN(retries_of(backend), (long)ATTEMPTS_MAX)));
     if (line != NULL && hap_is_http(backend) && !backend->was_tcp) {
         put_causes(config, retries, line);
+    } else {
+        (void)hap_take_all(line); /* in mode tcp, HAProxy also reads only conn-failure */
     }
     if (has_member(retries, "on") || has_member(fields, "redispatches")) {
         put(retries, "budgetPercent", json_integer(UNLIMITED_BUDGET));

@@ -85,11 +85,15 @@ static struct line *find_error_file(struct frontends *all, const struct section 
             if (same(word(line, 0), "http-error") && same(hap_option(line, 1, "status"), status)) {
                 return line;
             }
-            struct section *set =
-                same(word(line, 0), "errorfiles") ? hap_find(all->page_sets, word(line, 1)) : NULL;
+            struct section *set = same(word(line, 0), "errorfiles")
+                                      ? hap_section(all->config, "http-errors", word(line, 1))
+                                      : NULL;
             if (set != NULL && hap_find(set->settings, key) != NULL &&
                 (line->words.count == 2 || hap_position(line, 2, status) < line->words.count)) {
                 line->used = set->used = true;
+                for (size_t at = 2; hap_number(word(line, at)) > 0; at++) {
+                    (void)hap_take(line, at);
+                }
                 return hap_find(set->settings, key);
             }
         }
@@ -102,6 +106,7 @@ static json_t *read_http_error(struct config *config, const struct section *prox
 {
     struct rule rule = {.line = line};
     line->used = true;
+    (void)hap_take_all(line); /* hap_read_return refuses the words that it does not know */
     const char *cause = hap_read_return(config, proxy, &rule, line, line->words.count);
     if (cause == NULL && value_at(rule.value, "respond.body") == NULL) {
         return NULL; /* the default page */

@@ -72,6 +72,7 @@ static void finish(struct walk *walk, const struct state *state, bool is_excepte
     }
     if (forwards) {
         hap_put_cache(&view, action);
+        hap_put_hash_key(spec, target);
     }
     /* As a Raw route, any refusal also stops the other spellings of its paths. */
     json_int_t status =

@@ -160,7 +160,7 @@ static void add_rules(struct config *config, struct section *section, struct rul
     for (size_t i = 0; i < any->count && config->draft.budget > 0; i++) {
         const struct list *all = any->items[i];
         struct rule *added = hap_copy_rule(config, &rule);
-        added->order = section->rules.count;
+
         added->has_alternatives = any->count > 1;
         for (size_t j = 0; j < all->count; j++) {
             const struct test *test = all->items[j];
@@ -191,6 +191,7 @@ static void compile_action(struct config *config, struct section *section, struc
                         : sets_source  ? hap_read_source(config, &rule, line, end, &own)
                                        : read_action(config, section, &rule, line, end);
     size_t at = verb_position(rule.line);
+    (void)hap_take_all(rule.line); /* each action refuses the words that it does not know */
     if (cause != NULL) {
         bool skip = among(word(rule.line, at), "allow accept");
         LOST(config, line, "\"%s %s\": %s; %s", word(rule.line, at), word(rule.line, at + 1), cause,
@@ -223,6 +224,7 @@ static bool compile_deletions(struct config *config, struct section *section, st
         rule.line = memcpy(hap_new(config, sizeof(*line)), rule.line, sizeof(*line));
         compile_action(config, section, rule, hap_line(config, line, words), 3, any);
     }
+    (void)hap_take_all(patterns != NULL ? rule.line : NULL);
     return patterns != NULL;
 }
 
@@ -232,10 +234,11 @@ static void compile_line(struct config *config, struct section *section, struct 
     const char *verb = word(line, verb_position(line));
     if (!hap_applies_http(section) && rule.phase > CONTENT && rule.phase != BLOCK &&
         rule.phase < SWITCH) {
-        NOTE(config, line, "%s has no effect in mode tcp", word(line, 0));
+        NOTE(config, hap_take_all(line), "%s has no effect in mode tcp", word(line, 0));
         return;
     }
     if (same(verb, "filter") && same(word(line, 1), "cache")) {
+        (void)hap_take(line, 2);
         return; /* it only orders the filters */
     }
     if (hap_read_cache_rule(config, &rule)) {
@@ -243,7 +246,7 @@ static void compile_line(struct config *config, struct section *section, struct 
             hap_rule_condition(config, section, &rule, line, MIN(line->words.count, (size_t)3));
         bool is_clear = !line->variable && among(word(line, 3), " if unless");
         if (!is_clear) {
-            REPORT(config, line, IMPORT_CACHE,
+            REPORT(config, hap_take_all(line), IMPORT_CACHE,
                    "%s is left out: it has an unset variable or an unknown argument", verb);
         }
         add_rules(config, section, rule, is_clear ? &any : &(struct list){0});
@@ -253,7 +256,13 @@ static void compile_line(struct config *config, struct section *section, struct 
     if (!assigns && is_bookkeeping(line, verb)) {
         /* limits.c and retries.c read these where they matter. */
         if (after(verb, "track-sc") == NULL && !same(verb, "disable-l7-retry")) {
-            REPORT(config, line, IMPORT_TUNING, "%s is left out", verb);
+            REPORT(config, hap_take_all(line), IMPORT_TUNING, "%s is left out", verb);
+        } else if (*verb == 't') {
+            (void)hap_take(line, verb_position(line) + 1);
+            (void)hap_take_option(line, verb_position(line) + 2, "table");
+        }
+        for (size_t at = condition_position(line); at < line->words.count; at++) {
+            (void)hap_take(line, at);
         }
         return;
     }
@@ -265,7 +274,7 @@ static void compile_line(struct config *config, struct section *section, struct 
     struct list any = hap_rule_condition(config, section, &rule, line, end);
     if (assigns) {
         if (same(verb, "capture")) {
-            REPORT(config, line, IMPORT_ROUTING,
+            REPORT(config, hap_take_all(line), IMPORT_ROUTING,
                    "rules read the whole captured value, whatever its length");
         }
         add_rules(config, section, rule, &any);
@@ -275,6 +284,7 @@ static void compile_line(struct config *config, struct section *section, struct 
         return;
     }
     const struct list *choices = hap_choices(config, section, line, end);
+    (void)hap_take_all(choices != NULL ? line : NULL); /* a map can be empty */
     for (size_t i = 0; choices != NULL && i < choices->count && config->draft.budget > 0; i++) {
         const struct choice *choice = choices->items[i];
         struct list own = any;
@@ -321,7 +331,7 @@ static void compile_statistics(struct config *config, struct section *section)
     if (line == NULL || !hap_applies_http(section)) {
         return;
     }
-    const char *target = uri != NULL ? word(uri, 2) : "/haproxy?stats";
+    const char *target = uri != NULL ? hap_take(uri, 2) : "/haproxy?stats";
     struct test test = {.subject = PATH, .comparison = BEGINS, .value = target};
     struct rule *rule = hap_new(config, sizeof(*rule));
     if (uri != NULL && uri->variable) {
@@ -331,7 +341,7 @@ static void compile_statistics(struct config *config, struct section *section)
     }
     *rule = (struct rule){.line = line,
                           .origin = section,
-                          .order = section->rules.count,
+
                           .phase = STATISTICS,
                           .action = DENY,
                           .value = hap_keep(config, hap_respond(403))};
@@ -353,7 +363,7 @@ static void compile_header_names(struct config *config, struct section *section)
     struct line *line = hap_applies_http(section)
                             ? hap_setting(section, "option http-restrict-req-hdr-names")
                             : NULL;
-    if (line == NULL || same(word(line, 2), "preserve")) {
+    if (line == NULL || same(hap_take(line, 2), "preserve")) {
         return;
     }
     if (!same(word(line, 2), "delete")) {
@@ -416,7 +426,7 @@ void hap_compile(struct config *config, struct section *section)
     struct rule *last = hap_new(config, sizeof(*last));
     *last = (struct rule){.line = line != NULL ? line : section->head,
                           .origin = section,
-                          .order = section->rules.count,
+
                           .phase = SWITCH,
                           .action = USE_BACKEND};
     if (line != NULL || same(word(section->head, 0), "listen")) {

@@ -133,7 +133,6 @@ const char *hap_replacement(struct config *config, const char *format);
 
 /* legacy.c: the http-request or http-response line that a req* or rsp* line equals, or NULL. */
 struct line *hap_modernize(struct config *config, const struct line *line);
-struct line *hap_line(struct config *config, const struct line *origin, const char *const *words);
 
 /* lookups.c: one result of a computed backend name or a map, and the ACL that selects it. */
 struct choice {
@@ -188,6 +187,9 @@ bool hap_sees(const struct test *test, const struct line *line); /* it has run b
 struct test hap_resolve_policy(const struct view *view, struct test test);
 /* Reports a backend whose hash reads something that the rules changed, and returns false. */
 bool hap_check_hash(const struct view *view, const struct section *backend);
+
+/* Gives a route that has its conditions the key that the Backend cannot name itself. */
+void hap_put_hash_key(json_t *spec, const struct section *backend);
 
 /* cache.c: sets the cache if the effects include a cache-use and its cache-store. */
 void hap_put_cache(const struct view *view, json_t *spec);

@@ -192,6 +192,7 @@ static void parse_assignment(struct config *config, struct rule *rule, size_t *s
             return;
         }
         rule->name = call_arg(call, 0);
+        (void)hap_take(line, same(call->name, "unset-var") ? at : at + 1);
         rule->format = call->args.count > 1            ? "%[a-conditional-set-var]"
                        : same(call->name, "set-var")   ? hap_printf(config, "%%[%s]", operand)
                        : same(call->name, "unset-var") ? NULL

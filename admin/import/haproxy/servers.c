@@ -8,7 +8,7 @@
 /* The options of HAProxy 1.5 to 3.2. Those that are translated may still be refused by value. */
 #define FLAGS                                                                                      \
     "check backup disabled ssl check-ssl send-proxy send-proxy-v2 send-proxy-v2-ssl "              \
-    "send-proxy-v2-ssl-cn check-send-proxy non-stick force-tlsv13 no-tlsv12"
+    "send-proxy-v2-ssl-cn check-send-proxy force-tlsv13 no-tlsv12"
 #define VALUES                                                                                     \
     "weight inter fastinter downinter rise fall port addr track init-state maxconn minconn id "    \
     "slowstart verify verifyhost sni check-sni proto check-proto alpn check-alpn cookie ca-file "  \
@@ -17,7 +17,7 @@
 #define HARMLESS_FLAGS                                                                             \
     "tfo no-tfo allow-0rtt ssl-reuse no-ssl-reuse tls-tickets no-tls-tickets no-sslv3 no-tlsv10 "  \
     "no-tlsv11 no-tlsv13 force-tlsv12 renegotiate no-renegotiate strict-maxconn "                  \
-    "check-reuse-pool no-check-reuse-pool no-sni-auto no-check-sni-auto"
+    "check-reuse-pool no-check-reuse-pool no-sni-auto no-check-sni-auto stick non-stick"
 #define HARMLESS_VALUES                                                                            \
     "guid maxqueue max-reuse pool-conn-name pool-low-conn pool-max-conn pool-purge-delay "         \
     "check-pool-conn-name idle-ping tcp-ut cc ktls ws shard hash-key ssl-max-ver ciphersuites "    \
@@ -50,18 +50,15 @@ json_t *hap_timeout(struct config *config, const struct section *section, const 
 
 /* ---- options ---- */
 
-/* The option "error" holds what is wrong with the line, if anything. */
-static void read_options(struct config *config, struct line *line, size_t at, json_t *options)
+void hap_read_server_options(struct config *config, struct line *line, size_t at, json_t *options)
 {
     line->used = true;
     for (; at < line->words.count && hap_spend(config, 64); at++) {
-        const char *name = word(line, at);
-        const char *cleared = same(name, "enabled") ? "disabled"
-                              : same(name, "stick") ? "non-stick"
-                                                    : after(name, "no-");
+        const char *name = hap_take(line, at);
+        const char *cleared = same(name, "enabled") ? "disabled" : after(name, "no-");
         bool has_value = among(name, VALUES " " REFUSED_VALUES " " HARMLESS_VALUES " " DNS_VALUES);
         at += has_value;
-        if (has_value && *word(line, at) == '\0') {
+        if (has_value && *hap_take(line, at) == '\0') {
             put(options, "error", json_sprintf("the option %s has no value", name));
         } else if (same(name, "init-addr") && strpbrk(word(line, at), ".:") != NULL) {
             REPORT(config, line, IMPORT_DNS,
@@ -80,6 +77,7 @@ static void read_options(struct config *config, struct line *line, size_t at, js
             put(options, cleared, json_string("off"));
         } else {
             put(options, "error", json_sprintf("server option %s is not supported", name));
+            (void)hap_take_all(line);
             return;
         }
     }
@@ -93,7 +91,7 @@ static void inherit_options(struct config *config, const struct section *default
     inherit_options(config, defaults->defaults, options);
     for (size_t i = 0; i < defaults->lines.count && hap_spend(config, 8); i++) {
         if (same(word(defaults->lines.items[i], 0), "default-server")) {
-            read_options(config, defaults->lines.items[i], 1, options);
+            hap_read_server_options(config, defaults->lines.items[i], 1, options);
         }
     }
 }
@@ -129,6 +127,10 @@ static void validate_options(struct config *config, struct server *server)
          at = json_object_iter_next(options, at)) {
         const char *name = json_object_iter_key(at);
         const char *value = text_of(json_object_iter_value(at));
+        if (!server_is(server, "ssl") && !server_is(server, "check-ssl") &&
+            after(name, "force-") != NULL) {
+            continue; /* ssl-default-server-options also gives it to servers without TLS */
+        }
         if (same(name, "error")) {
             hap_refuse_server(config, server, value);
         } else if (among(name, REFUSED_VALUES) ||
@@ -199,7 +201,7 @@ static struct server *read_server(struct config *config, struct line *line, json
     struct server *server = hap_new(config, sizeof(*server));
     server->line = line;
     server->options = hap_keep(config, json_copy(defaults));
-    read_options(config, line, is_template ? 4 : 3, server->options);
+    hap_read_server_options(config, line, is_template ? 4 : 3, server->options);
     validate_options(config, server);
     const char *cause = read_address(config, server, address, port);
     if (cause != NULL) {
@@ -207,7 +209,9 @@ static struct server *read_server(struct config *config, struct line *line, json
              cause);
     } else if (is_template) {
         REPORT(config, line, IMPORT_DNS,
-               "all addresses of %s are used, whatever the number of slots", address);
+               "if %s has more addresses than the slots %s, Skein uses all of them, and HAProxy "
+               "only one for each slot",
+               address, word(line, 2));
     }
     return server;
 }
@@ -216,14 +220,12 @@ struct list hap_read_servers(struct config *config, const struct section *backen
 {
     struct list servers = {0};
     json_t *defaults = hap_keep(config, json_pack("{ss ss}", "weight", "1", "inter", "2s"));
-    put(defaults, "verify", config->skip_verify ? json_string("none") : NULL);
-    put(defaults, "ssl-min-ver", json_string(config->server_tls_min));
-    put(defaults, "ciphers", json_string(config->server_ciphers));
+    (void)json_object_update(defaults, config->server_defaults);
     inherit_options(config, backend->defaults, defaults);
     for (size_t i = 0; i < backend->lines.count && hap_spend(config, 256); i++) {
         struct line *line = backend->lines.items[i];
         if (same(word(line, 0), "default-server")) {
-            read_options(config, line, 1, defaults);
+            hap_read_server_options(config, line, 1, defaults);
         } else if (among(word(line, 0), "server server-template")) {
             hap_push(config, &servers, read_server(config, line, defaults, port));
         }
@@ -345,9 +347,8 @@ static void put_protocol(struct config *config, json_t *spec, const struct secti
     } else if (*alpn != '\0' && strstr(alpn, "http/1.") == NULL) {
         hap_refuse_server(config, server, hap_printf(config, "alpn %s is not supported", alpn));
     } else if (strstr(alpn, "h2") != NULL) {
-        REPORT(config, server->line, IMPORT_PROTOCOL, "Skein chooses HTTP/1.1; %s for gRPC",
-               config->import->is_strict ? "write alpn http/1.1, or alpn h2"
-                                         : "set protocol: Http2");
+        REPORT(config, server->line, IMPORT_PROTOCOL,
+               "Skein chooses HTTP/1.1; write alpn http/1.1, or alpn h2 for gRPC");
     }
 }
 
