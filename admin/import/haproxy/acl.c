@@ -43,20 +43,13 @@ void hap_add_alternative(struct config *config, struct list *any, struct test te
     hap_push(config, any, all);
 }
 
-static void append_all(struct config *config, struct list *to, const struct list *from)
-{
-    for (size_t i = 0; i < from->count; i++) {
-        hap_push(config, to, from->items[i]);
-    }
-}
-
 struct list hap_both(struct config *config, struct list left, struct list right)
 {
     struct list any = {0};
     for (size_t i = 0; i < left.count * right.count && config->draft.budget > 0; i++) {
         struct list *all = hap_new(config, sizeof(*all));
-        append_all(config, all, left.items[i / right.count]);
-        append_all(config, all, right.items[i % right.count]);
+        hap_append(config, all, left.items[i / right.count]);
+        hap_append(config, all, right.items[i % right.count]);
         hap_push(config, &any, all);
     }
     return any;
@@ -196,7 +189,7 @@ struct list hap_rule_condition(struct config *config, const struct section *sect
             negated = !negated;
         }
         if (strcasecmp(name, "or") == 0 || same(name, "||")) {
-            append_all(config, &any, &current);
+            hap_append(config, &any, &current);
             current = (struct list){0};
             started = negated = false;
         } else if (*name != '\0') {
@@ -222,7 +215,7 @@ struct list hap_rule_condition(struct config *config, const struct section *sect
             negated = false;
         }
     }
-    append_all(config, &any, &current);
+    hap_append(config, &any, &current);
     return unless ? negate(config, any) : any;
 }
 

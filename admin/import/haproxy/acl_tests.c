@@ -4,6 +4,7 @@
 #include "admin/import/haproxy/rules.h"
 
 #include "node/base/cidr.h"
+#include "proto/validate/checks.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -12,7 +13,8 @@
 /* The first names are in the order of enum comparison. */
 #define METHODS "str beg end sub reg found int dir dom len bool ip"
 enum { DIRECTORY = INTEGER + 1, DOMAIN, LENGTH, BOOLEAN, ADDRESS };
-enum { NUMBER_MAX = INT32_MAX, REPEAT_MAX = 65535, JOINED_BYTES = 600 };
+enum { NUMBER_MAX = INT32_MAX, REPEAT_MAX = 65535, JOINED_BYTES = 600, SHORT_BYTES = 256 };
+enum { DRAWS_MAX = 10000 };
 
 #define HOST_BYTES "abcdefghijklmnopqrstuvwxyz0123456789.-_"
 #define PARAMETER  "[&;?]"
@@ -111,6 +113,7 @@ static enum subject subject_of(struct reader *reader)
         {"always_true always_false wait_end", ALWAYS, BOOLEAN, true},
         {"dst_port", PORT, INTEGER, true},
         {"nbsrv", DOWN, INTEGER, true},
+        {"rand", CHANCE, INTEGER, false},
         {"req.ssl_sni", HOST, EQUALS, true},
         {"req.ssl_hello_type", TLS, INTEGER, true},
         {"req.proto_http", ALWAYS, BOOLEAN, false},
@@ -296,6 +299,22 @@ static bool read_parameter(const struct reader *reader, struct test *test)
     return *name != '\0' && reader->fetch->args.count == 1;
 }
 
+/* Whether a route can have the test as a condition. Only unusual texts need the validation. */
+static bool is_expressible(struct config *config, struct test test)
+{
+    const char *value = test.spelling != NULL ? test.spelling : test.value;
+    bool is_named = test.subject == HEADER || test.subject == COOKIE;
+    if (test.subject < HOST || (strlen(value) < SHORT_BYTES && strpbrk(value, "\t\r\n") == NULL &&
+                                (!is_named || is_token(test.name)))) {
+        return true;
+    }
+    test.name = test.subject == VALUE ? "%{path}" : test.name;
+    json_t *spec = json_object();
+    struct test *only = hap_test(config, test);
+    (void)hap_put_match(&(struct view){.config = config}, spec, &only, 1, false);
+    return hap_fault(config, "Route", spec) == NULL;
+}
+
 /* Returns false if the pattern is not supported. A pattern that cannot match adds nothing. */
 static bool add_text(const struct reader *reader, const char *pattern)
 {
@@ -343,6 +362,9 @@ static bool add_text(const struct reader *reader, const char *pattern)
     if (test.subject == COOKIE && test.occurrence < 0 && method != FOUND) {
         test.subject = VALUE;
         test.name = hap_printf(config, "%%[req.cook(%s)]", test.name);
+    }
+    if (!is_expressible(config, test)) {
+        return false;
     }
     add(reader, test);
     struct list *all = reader->acl->any->items[reader->acl->any->count - 1];
@@ -429,6 +451,31 @@ static bool add_range(const struct reader *reader, long low, long high)
     return true;
 }
 
+/* rand(N) is a number below N. */
+static bool add_chance(const struct reader *reader, struct test test)
+{
+    long all = hap_number(test.name);
+    long hits = 0;
+    if (all < 1 || all > DRAWS_MAX || test.variable != NULL ||
+        !hap_spend(reader->config, (size_t)all)) {
+        return false;
+    }
+    for (long number = 0; number < all; number++) {
+        hits += hap_in_ranges(test.ranges, number);
+    }
+    long unit = all;
+    while (all % unit != 0 || hits % unit != 0) {
+        unit--;
+    }
+    test.ranges =
+        hap_keep(reader->config, json_pack("[ii]", (int)(hits / unit), (int)((all - hits) / unit)));
+    if (MAX(hits, all - hits) / unit > WEIGHT_MAX) {
+        return false;
+    }
+    add(reader, test);
+    return true;
+}
+
 static bool add_integers(const struct reader *reader, const struct list *patterns)
 {
     struct test test = reader->test;
@@ -438,6 +485,9 @@ static bool add_integers(const struct reader *reader, const struct list *pattern
                       : read_ranges(reader->config, patterns);
     if (test.ranges == NULL || (reader->method == BOOLEAN && patterns->count > 0)) {
         return false;
+    }
+    if (test.subject == CHANCE) {
+        return reader->method == INTEGER && add_chance(reader, test);
     }
     bool is_flag = test.subject == ALWAYS || test.subject == TLS;
     if (is_flag && reader->method != LENGTH) {

@@ -6,7 +6,12 @@
  */
 #include "admin/import/haproxy/backend.h"
 
-enum { LIMIT_MAX = 1000000, BACKUPS_MAX = 256, WEIGHT_MAX = 256 };
+#include "node/base/socket_path.h"
+#include "proto/validate/validate.h"
+
+#include <strings.h>
+
+enum { LIMIT_MAX = 1000000, BACKUPS_MAX = 256, RAMP_MS_MAX = 3600000 };
 
 static const char route_fields_key[] = "route";
 
@@ -94,7 +99,9 @@ static void put_limits(struct config *config, json_t *spec, const struct section
     }
     const char *ramp = server_option(leader, "slowstart");
     if (*ramp != '\0' && !among(ramp, "0 0us 0ms 0s 0m 0h 0d")) {
-        put(spec, "slowStart", hap_duration(config, leader->line, ramp));
+        long ms = hap_milliseconds(hap_keep(config, hap_duration(config, leader->line, ramp)));
+        put(spec, "slowStart",
+            hap_clamped(config, leader->line, IMPORT_BALANCING, "slowstart", ms, 0, RAMP_MS_MAX));
     }
 }
 
@@ -128,6 +135,7 @@ static void merge_endpoint(struct config *config, const struct server *server, j
     json_int_t sum = json_integer_value(json_object_get(earlier, "weight")) +
                      json_integer_value(json_object_get(endpoint, "weight"));
     put(endpoint, "weight", json_incref(json_object_get(earlier, "weight")));
+    put(endpoint, "address", json_incref(json_object_get(earlier, "address")));
     if (json_equal(earlier, endpoint) && sum <= WEIGHT_MAX) {
         REPORT(config, server->line, IMPORT_APPROXIMATION,
                "this adds its weight to the earlier server with its address");
@@ -144,7 +152,8 @@ static void put_endpoints(struct config *config, json_t *spec, const struct list
     json_t *by_address = hap_keep(config, json_object());
     for (size_t i = 0; i < servers->count && hap_spend(config, 256); i++) {
         const struct server *server = servers->items[i];
-        if (server->host == NULL) {
+        /* A socket that is refused may not fit the check of the others. */
+        if (server->host == NULL || (server->refused && socket_path_of(server->host) != NULL)) {
             continue;
         }
         const char *address = server->port != 0
@@ -158,10 +167,15 @@ static void put_endpoints(struct config *config, json_t *spec, const struct list
                                        server_is(server, "backup") ? json_true() : NULL, "state",
                                        is_off ? "Disabled" : NULL, "healthCheck",
                                        json_object_get(server->options, "healthCheck")));
-        if (has_member(by_address, address)) {
-            merge_endpoint(config, server, json_object_get(by_address, address), endpoint);
+        char key[ENDPOINT_ADDRESS_MAX];
+        struct err_info err;
+        if (backend_address_canonical(address, key, &err) != RC_OK) {
+            LOST(config, server->line, "server %s is left out: %s", word(server->line, 1),
+                 err.text);
+        } else if (has_member(by_address, key)) {
+            merge_endpoint(config, server, json_object_get(by_address, key), endpoint);
         } else {
-            put(by_address, address, json_incref(endpoint));
+            put(by_address, key, json_incref(endpoint));
             (void)json_array_append(hap_array(spec, "endpoints"), endpoint);
         }
     }
@@ -191,8 +205,12 @@ static bool put_route_fields(struct config *config, const struct section *backen
             "http-send-name-header is supported only with one server, so the servers are disabled");
         return false;
     }
-    put(fields, "nameHeader",
-        json_pack("{ss ss ss}", "action", "Set", "name", word(line, 1), "value", word(only, 1)));
+    if (strcasecmp(word(line, 1), "host") == 0 ||
+        hap_can_edit(config, line, "request", word(line, 1))) {
+        put(fields, "nameHeader",
+            json_pack("{ss ss ss}", "action", "Set", "name", word(line, 1), "value",
+                      word(only, 1)));
+    }
     return true;
 }
 

@@ -13,15 +13,10 @@ struct server {
     struct line *line;
     json_t *options;  /* name to value, with those of default-server; a flag is "on" or "off" */
     const char *host; /* NULL if the address is not supported */
-    long port;        /* 0 for an SRV name */
+    long port;        /* 0 for an SRV name or a Unix socket */
     bool follows_client_port;
     bool refused;
 };
-
-static inline bool has_member(const json_t *object, const char *name)
-{
-    return json_object_get(object, name) != NULL;
-}
 
 static inline bool server_is(const struct server *server, const char *flag)
 {
@@ -37,6 +32,9 @@ static inline const char *server_option(const struct server *server, const char 
 /* The option "error" then holds what is wrong with the line, if anything. */
 void hap_read_server_options(struct config *config, struct line *line, size_t at, json_t *options);
 struct list hap_read_servers(struct config *config, const struct section *backend, long port);
+/* The path at which a server with this address is on the machine, or NULL if it is no Unix socket.
+ */
+const char *hap_socket_path(struct config *config, const char *address);
 void hap_refuse_server(struct config *config, struct server *server, const char *cause);
 /* The tls, proxyProtocol and protocol fields of a Backend that can reach the server. */
 json_t *hap_server_transport(struct config *config, const struct section *backend,

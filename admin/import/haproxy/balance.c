@@ -4,6 +4,7 @@
 #include "admin/import/haproxy/backend.h"
 
 #include "admin/import/haproxy/rules.h"
+#include "proto/validate/checks.h"
 
 #include <strings.h>
 
@@ -34,7 +35,7 @@ static json_t *hash_of(struct config *config, const char *sample)
     const char *fetch = strsep(&rest, "(");
     const char *name = rest != NULL ? hap_between(config, rest, "", ")") : NULL;
     for (size_t i = 0; name != NULL && i < ARRAY_LEN(fetches); i++) {
-        if (among(fetch, fetches[i][0]) && *name != '\0' && strpbrk(name, ",()$") == NULL) {
+        if (among(fetch, fetches[i][0]) && is_token(name) && strchr(name, '$') == NULL) {
             return hap_keep(config, json_pack("{ss ss}", "on", fetches[i][1], "name", name));
         }
     }
@@ -256,11 +257,6 @@ static bool read_stick_rules(struct config *config, json_t *spec, const struct s
 #define KEPT_ATTRIBUTES                                                                            \
     "(?i)(?: *(?:SameSite=(?:Lax|Strict|None)|Secure|HttpOnly|Path=/) *(?:;|$))+"
 
-static bool has_word(const struct line *line, const char *words)
-{
-    return hap_position(line, 2, words) < line->words.count;
-}
-
 /* Returns the cookie line if it binds clients, which needs a value for a server. */
 static const struct line *cookie_line(struct config *config, const struct section *backend)
 {
@@ -268,7 +264,7 @@ static const struct line *cookie_line(struct config *config, const struct sectio
     for (const struct section *up = backend; cookie != NULL && up != NULL; up = up->defaults) {
         for (size_t i = 0; i < up->lines.count && hap_spend(config, 8); i++) {
             const struct line *line = up->lines.items[i];
-            if (has_word(cookie, "dynamic") ||
+            if (hap_has_word(cookie, "dynamic") ||
                 (among(word(line, 0), "server server-template default-server") &&
                  *hap_option(line, same(word(line, 0), "server") ? 3 : 1, "cookie") != '\0')) {
                 return cookie;
@@ -312,7 +308,7 @@ static bool check_cookie(struct config *config, const struct section *backend)
             return refuse(config, line, hap_printf(config, "%s is not supported", name));
         }
     }
-    return line == NULL || has_word(line, "insert prefix") ||
+    return line == NULL || hap_has_word(line, "insert prefix") ||
            refuse(config, line, "only the modes insert and prefix are supported");
 }
 
@@ -344,13 +340,15 @@ json_t *hap_sticky(struct config *config, const struct section *backend)
         return NULL;
     }
     /* A token is valid for one Backend, so two of them must not overwrite each other's cookie. */
-    const char *name = has_word(line, "insert") ? word(line, 1) : "skein";
+    const char *name = hap_has_word(line, "insert") ? word(line, 1) : "skein";
     /* With preserve, the servers set and read a cookie of that name too. */
-    if (!has_word(line, "insert") || has_word(line, "preserve") ||
+    if (!hap_has_word(line, "insert") || hap_has_word(line, "preserve") || !is_token(name) ||
         shares_cookie_name(config, backend, name)) {
         char *unique = hap_printf(config, "%s-%s", name, word(backend->head, 1));
-        for (char *colon = strchr(unique, ':'); colon != NULL; colon = strchr(colon, ':')) {
-            *colon = '_';
+        for (char *at = unique; *at != '\0'; at++) {
+            if (!is_token((char[]){*at, '\0'})) {
+                *at = '_';
+            }
         }
         name = unique;
     }
@@ -361,7 +359,7 @@ json_t *hap_sticky(struct config *config, const struct section *backend)
         attributes = hap_printf(config, "%s;%s;", attributes, word(line, at + 1));
     }
     bool is_secure =
-        has_word(line, "secure") || hap_matches(config, "(?i).*; *secure *;.*", attributes) > 0;
+        hap_has_word(line, "secure") || hap_matches(config, "(?i).*; *secure *;.*", attributes) > 0;
     json_t *sticky = hap_keep(config, json_pack("{ss sb}", "cookie", name, "secure", is_secure));
     const char *site = strcasestr(attributes, "SameSite=");
     if (site != NULL && strncasecmp(site, "SameSite=Lax", 12) != 0) {

@@ -12,14 +12,10 @@
 
 enum { SSL3, TLS10, TLS11, TLS12, TLS13 };
 
-static bool has(const json_t *options, const char *name)
-{
-    return json_object_get(options, name) != NULL;
-}
-
 static int version_of(const json_t *options, const char *name, int otherwise)
 {
-    return has(options, name) ? (int)json_integer_value(json_object_get(options, name)) : otherwise;
+    return has_member(options, name) ? (int)json_integer_value(json_object_get(options, name))
+                                     : otherwise;
 }
 
 /* Stores one option. Returns the number of words that it has, or 0 if it is not valid. */
@@ -135,11 +131,12 @@ static void put_client_auth(struct frontends *all, struct bind *bind, const json
     }
     const char *texts[] = {"", "", ""};
     for (size_t i = 0; i < ARRAY_LEN(files); i++) {
-        if (has(options, files[i])) {
+        if (has_member(options, files[i])) {
             texts[i] = json_string_value(hap_file(
                 config, bind->line, below(config, all->ca_base, text_at(options, files[i]))));
         }
-        if (texts[i] == NULL || (i == 0 && !has(options, files[0]) && !has(options, files[1]))) {
+        if (texts[i] == NULL ||
+            (i == 0 && !has_member(options, files[0]) && !has_member(options, files[1]))) {
             LOST(config, bind->line,
                  "verify %s: its %s is not beside this file, so the port's traffic is refused",
                  verify, files[i]);
@@ -150,18 +147,19 @@ static void put_client_auth(struct frontends *all, struct bind *bind, const json
     put(tls, "clientAuth",
         json_pack("{ss ss++ ss*}", "policy", same(verify, "optional") ? "Optional" : "Required",
                   "ca", texts[0], *texts[1] != '\0' ? "\n" : "", texts[1], "crl",
-                  has(options, files[2]) ? texts[2] : NULL));
+                  has_member(options, files[2]) ? texts[2] : NULL));
 }
 
 static void put_versions(struct config *config, const struct line *line, const json_t *options,
                          json_t *tls)
 {
     /* HAProxy disregards the no-tlsv options if a bound is set. */
-    bool bounded = has(options, "ssl-min-ver") || has(options, "ssl-max-ver");
-    int max =
-        version_of(options, "ssl-max-ver", !bounded && has(options, "no-tlsv13") ? TLS12 : TLS13);
-    int min = version_of(options, "ssl-min-ver",
-                         !bounded && has(options, "no-tlsv12") ? TLS13 : MIN(max, (int)TLS12));
+    bool bounded = has_member(options, "ssl-min-ver") || has_member(options, "ssl-max-ver");
+    int max = version_of(options, "ssl-max-ver",
+                         !bounded && has_member(options, "no-tlsv13") ? TLS12 : TLS13);
+    int min =
+        version_of(options, "ssl-min-ver",
+                   !bounded && has_member(options, "no-tlsv12") ? TLS13 : MIN(max, (int)TLS12));
     if (min == TLS11) {
         put(tls, "profile", json_string("Custom"));
         put(tls, "minVersion", json_string("1.1"));
@@ -186,10 +184,10 @@ static json_t *tls_of(struct frontends *all, struct bind *bind, const json_t *op
     }
     import_put_tls_names(&config->draft, tls, "ciphersuites", text_at(options, "ciphersuites"));
     import_put_tls_names(&config->draft, tls, "groups",
-                         text_at(options, has(options, "curves") ? "curves" : "ecdhe"));
+                         text_at(options, has_member(options, "curves") ? "curves" : "ecdhe"));
     put_client_auth(all, bind, options, tls);
-    put(tls, "tickets", has(options, "no-tls-tickets") ? json_false() : NULL);
-    bool offers_h2 = !has(options, "alpn") && !same(text_at(options, "proto"), "h1");
+    put(tls, "tickets", has_member(options, "no-tls-tickets") ? json_false() : NULL);
+    bool offers_h2 = !has_member(options, "alpn") && !same(text_at(options, "proto"), "h1");
     for (char *rest = hap_printf(config, "%s", text_at(options, "alpn"));
          rest != NULL && *rest != '\0';) {
         const char *protocol = strsep(&rest, ",");
@@ -199,7 +197,12 @@ static json_t *tls_of(struct frontends *all, struct bind *bind, const json_t *op
         }
     }
     put(tls, "http2", http && !offers_h2 ? json_false() : NULL);
-    return tls;
+    const char *fault = hap_fault(config, "Route", json_pack("{sO}", "tls", tls));
+    if (fault != NULL) {
+        LOST(config, bind->line, "%s, so the port's traffic is refused", fault);
+        bind->entry.closed = true;
+    }
+    return fault == NULL ? tls : draft_pick(&config->draft, tls, "termination");
 }
 
 static json_t *with_certificate(struct config *config, json_t *tls, json_t *name)
@@ -214,7 +217,7 @@ static void add_name(struct config *config, struct bind *bind, const char *text,
 {
     char *name = hap_printf(config, "%s", text);
     (void)draft_to_lower(name);
-    if (!has(bind->names, name)) {
+    if (!has_member(bind->names, name)) {
         put(bind->names, name, json_incref(tls));
     }
 }
@@ -346,7 +349,7 @@ static void read_certificates(struct frontends *all, struct bind *bind, json_t *
     if (sources == NULL && !add_frontend_certificates(all, bind, options)) {
         LOST(config, bind->line, "bind has ssl, but neither crt nor crt-list");
     }
-    bind->strict_sni = has(options, "strict-sni");
+    bind->strict_sni = has_member(options, "strict-sni");
     if (bind->strict_sni && bind->lacks_certificate) {
         LOST(config, bind->line,
              "strict-sni accepts the names of certificates that are not beside this file, so "
@@ -366,11 +369,11 @@ void hap_read_bind_options(struct frontends *all, struct bind *bind, size_t at)
     bind->certificates = hap_keep(config, json_array());
     bind->names = hap_keep(config, json_object());
     bind->entry.closed |= !read_options(config, bind->line, at, options);
-    bind->entry.accept_proxy = has(options, "accept-proxy");
-    if (has(options, "ssl")) {
-        bind->entry.closed |= has(options, "invalid");
+    bind->entry.accept_proxy = has_member(options, "accept-proxy");
+    if (has_member(options, "ssl")) {
+        bind->entry.closed |= has_member(options, "invalid");
         read_certificates(all, bind, options);
-    } else if (has(options, "certificates") || has(options, "verify")) {
+    } else if (has_member(options, "certificates") || has_member(options, "verify")) {
         NOTE(config, bind->line, "without ssl, the TLS options of this bind have no effect");
     }
     if (same(text_at(options, "proto"), "h2")) {

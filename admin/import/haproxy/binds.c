@@ -90,18 +90,13 @@ static const char *read_address(struct config *config, const char *text, bool ip
     return addr_format_ip(&addr, hap_new(config, ADDR_TEXT_MAX));
 }
 
-static bool has_option(const struct line *line, const char *name)
-{
-    return hap_position(line, 2, name) < line->words.count;
-}
-
 static void add_ports(struct frontends *all, struct bind bind, const char *address, long port,
                       long last)
 {
     struct config *config = all->config;
-    bool dual_stack = same(address, "::") && !has_option(bind.line, "v6only");
+    bool dual_stack = same(address, "::") && !hap_has_word(bind.line, "v6only");
     bool has_routes = bind.has_routes;
-    if (is_wildcard(address) && has_option(bind.line, "transparent")) {
+    if (is_wildcard(address) && hap_has_word(bind.line, "transparent")) {
         LOST(config, bind.line, "transparent: Skein cannot intercept traffic to other addresses");
     }
     for (; port <= last && config->draft.budget > 0; port = bind.last_port + 1) {
@@ -157,7 +152,9 @@ static void read_listen_address(struct frontends *all, struct bind bind, const c
     }
     if (among(family, "unix abns abnsz")) {
         bind.has_routes = true;
-        draft_map_set(all->sockets, same(family, "unix") ? host : text,
+        draft_map_set(all->sockets,
+                      same(family, "unix") ? hap_printf(config, "%s%s", config->bind_prefix, host)
+                                           : text,
                       memcpy(hap_new(config, sizeof(bind)), &bind, sizeof(bind)));
         return;
     }

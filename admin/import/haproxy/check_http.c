@@ -212,7 +212,7 @@ static const char *status_pattern(struct http_probe *probe)
     return hap_printf(probe->config, "^HTTP/1\\.[01] (?:%s)", *any != '\0' ? any + 1 : "(?!)");
 }
 
-/* An Http check has a path and no body, so any other request becomes the step of a Tcp check. */
+/* A request that an Http check cannot send, such as one with a body, becomes a Tcp step. */
 static const char *put_as_step(struct http_probe *probe)
 {
     struct config *config = probe->config;
@@ -234,9 +234,9 @@ static const char *put_as_step(struct http_probe *probe)
     put(check, "steps",
         json_pack("[{ss++ ss}]", "send", request, "\r\n", body != NULL ? body : "", "expect",
                   status_pattern(probe)));
-    return probe->body.count == 0
-               ? NULL
-               : "a request with a body or without a path can expect only a status";
+    return probe->body.count == 0 ? NULL
+                                  : "a request with a body, a reserved header or no usual path can "
+                                    "expect only a status";
 }
 
 static bool is_rule(const struct line *line)
@@ -339,8 +339,9 @@ bool hap_read_http_probe(struct config *config, const struct section *backend,
         return false;
     }
     const char *error = NULL;
-    if (*text_at(probe.check, "path") != '/' || text_at_is(probe.check, "method", "CONNECT") ||
-        probe.request_body != NULL) {
+    if (text_at_is(probe.check, "method", "CONNECT") || probe.request_body != NULL ||
+        *text_at(probe.check, "path") != '/' ||
+        hap_fault(config, "Backend", json_pack("{sO}", "healthCheck", probe.check)) != NULL) {
         error = put_as_step(&probe);
     } else {
         put_body(&probe);

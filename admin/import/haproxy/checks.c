@@ -3,6 +3,8 @@
  */
 #include "admin/import/haproxy/backend.h"
 
+#include "node/base/socket_path.h"
+
 #include <ctype.h>
 #include <stdio.h>
 #include <strings.h>
@@ -73,7 +75,12 @@ static struct probe read_probe(struct config *config, const struct section *back
     bool is_translated = same(word(option, 1), "httpchk")
                              ? hap_read_http_probe(config, backend, option, &probe)
                              : hap_read_tcp_probe(config, backend, option, &probe);
-    return is_translated ? probe : (struct probe){0};
+    const char *fault =
+        is_translated ? hap_fault(config, "Backend", json_pack("{sO}", "healthCheck", probe.check))
+                      : NULL;
+    return is_translated && (fault == NULL || hap_refuse_probe(config, option, fault))
+               ? probe
+               : (struct probe){0};
 }
 
 /* ---- one server ---- */
@@ -123,6 +130,9 @@ static struct connection connection_of(struct config *config, const struct serve
             break;
         }
     }
+    if (result.port != 0 && socket_path_of(server->host) != NULL) {
+        result.error = "the check of a Unix socket cannot have a port";
+    }
     if (*address != '\0' && !same(address, server->host)) {
         result.error = "addr names another address than the server's";
     }
@@ -131,11 +141,7 @@ static struct connection connection_of(struct config *config, const struct serve
 
 static json_t *clamped(struct config *config, const struct line *line, long ms, long low, long high)
 {
-    long kept = MIN(MAX(ms, low), high);
-    if (kept != ms) {
-        REPORT(config, line, IMPORT_HEALTH, "a time of the check becomes %ldms", kept);
-    }
-    return hap_time(kept);
+    return hap_clamped(config, line, IMPORT_HEALTH, "a time of the check", ms, low, high);
 }
 
 static long interval_of(struct config *config, const struct server *server, const char *name)

@@ -48,6 +48,13 @@ const char *hap_take_option(const struct line *line, size_t from, const char *na
     return hap_take(line, at + 1);
 }
 
+void hap_append(struct config *config, struct list *to, const struct list *from)
+{
+    for (size_t i = 0; from != NULL && i < from->count; i++) {
+        hap_push(config, to, from->items[i]);
+    }
+}
+
 struct line *hap_line(struct config *config, const struct line *origin, const char *const *words)
 {
     struct line *line = hap_new(config, sizeof(*line));
@@ -90,16 +97,23 @@ const char *hap_between(struct config *config, const char *text, const char *hea
     return same(text + len, tail) ? hap_printf(config, "%.*s", (int)len, text) : NULL;
 }
 
+#define UNITS "us ms s m min h d"
+
+bool hap_is_duration(const char *text)
+{
+    const char *suffix = text + strspn(text, "0123456789");
+    return suffix != text && (*suffix == '\0' || among(suffix, UNITS));
+}
+
 json_t *hap_duration(struct config *config, const struct line *line, const char *text)
 {
     static const double unit_ms[] = {0.001, 1, 1000, 60000, 60000, 3600000, 86400000};
     const char *suffix = text + strspn(text, "0123456789");
-    int unit = *suffix == '\0' ? 1 : hap_index(suffix, "us ms s m min h d");
-    if (suffix == text || unit < 0) {
+    if (!hap_is_duration(text)) {
         LOST(config, line, "\"%s\" is not a duration such as 5s", text);
         return NULL;
     }
-    double ms = strtod(text, NULL) * unit_ms[unit];
+    double ms = strtod(text, NULL) * unit_ms[*suffix == '\0' ? 1 : hap_index(suffix, UNITS)];
     if (ms <= 0 || ms > INT32_MAX) {
         return json_string("24d"); /* 0 means no limit */
     }

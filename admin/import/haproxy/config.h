@@ -47,7 +47,8 @@ enum subject {
     TLS,
     POLICY,
     SOURCE,
-    DOWN, /* the backend `name` has no usable server */
+    DOWN,   /* the backend `name` has no usable server */
+    CHANCE, /* holds for a share of the requests; `ranges` has the two weights */
     STATUS,
     RESPONSE_HEADER,
     HOST,
@@ -121,6 +122,7 @@ enum action {
     EDIT_RESPONSE,
     SET_VARIABLE,
     SET_SOURCE,
+    SET_TIMEOUT,
     USE_CACHE,
     STORE_IN_CACHE
 };
@@ -145,6 +147,7 @@ struct rule {
     const char *replacement;
     struct list when;       /* the tests on which an applied header edit still depends */
     bool has_pattern_name;  /* the name of the header has a `*` for any text */
+    bool is_unsent;         /* Skein cannot make this edit, but later rules see it */
     bool has_alternatives;  /* its line has further rules */
     struct test *guard;     /* added to the condition; equals `pattern` if there is one */
     struct rule *otherwise; /* applies if the condition holds and the guard does not */
@@ -163,11 +166,14 @@ struct config {
     json_t *certificates;    /* real path to the name of the Certificate */
     json_t *named;           /* the index of hap_section */
     json_t *networks;        /* the index of networks.c */
+    json_t *faults;          /* the results of hap_fault */
     size_t paid_hosts;       /* those that have raised the budget */
     bool compact;            /* the output may have `when`, AddressLists and aliases */
     bool one_table;          /* HTTP routes test the Host, so that hosts need no copies of rules */
     bool starts_again;       /* the walk has marked a line that splits */
     json_t *server_defaults; /* the options that the global section gives all servers */
+    const char *chroot;      /* or "" */
+    const char *bind_prefix; /* of unix-bind, or "" */
     bool has_dhe;            /* the global section has Diffie-Hellman parameters */
 
     bool listener_taken;    /* by an earlier file */
@@ -178,6 +184,19 @@ struct config {
 static inline const char *word(const struct line *line, size_t idx)
 {
     return line != NULL && idx < line->words.count ? line->words.items[idx] : "";
+}
+
+size_t hap_position(const struct line *line, size_t from, const char *words); /* or the count */
+
+/* Whether one of the words follows the first two. */
+static inline bool hap_has_word(const struct line *line, const char *words)
+{
+    return hap_position(line, 2, words) < line->words.count;
+}
+
+static inline bool has_member(const json_t *object, const char *name)
+{
+    return json_object_get(object, name) != NULL;
 }
 
 static inline struct import_place hap_place(const struct config *config, const struct line *line)
@@ -212,15 +231,16 @@ const char *hap_take(const struct line *line, size_t idx);
 const struct line *hap_take_all(const struct line *line);
 const char *hap_take_option(const struct line *line, size_t from, const char *name);
 struct line *hap_line(struct config *config, const struct line *origin, const char *const *words);
+void hap_append(struct config *config, struct list *to, const struct list *from); /* or NULL */
 /* Not for backends and defaults. With a NULL name, it finds any section of the kind. */
 struct section *hap_section(struct config *config, const char *kind, const char *name);
 /* Whether an argument in the section or its defaults contains the text. Tables do not count. */
 bool hap_mentions(struct config *config, const struct section *section, const char *text);
-size_t hap_position(const struct line *line, size_t from, const char *words); /* or the count */
 const char *hap_option(const struct line *line, size_t from,
                        const char *name); /* its value or "" */
 const char *hap_between(struct config *config, const char *text, const char *head,
                         const char *tail);
+bool hap_is_duration(const char *text);
 json_t *hap_duration(struct config *config, const struct line *line, const char *text);
 struct line *hap_setting(const struct section *section, const char *key); /* marks it as used */
 bool hap_is_http(const struct section *section);
@@ -267,6 +287,16 @@ bool hap_apply_directive(struct config *config, struct conditionals *state,
 struct list hap_condition(struct config *config, struct section *section, struct line *line,
                           size_t at);
 struct test *hap_test(struct config *config, struct test test);
+
+/* validity.c */
+/* Why a Route, TcpRoute or Backend cannot have these fields, or NULL. Takes the reference. */
+const char *hap_fault(struct config *config, const char *kind, json_t *fields);
+/* Reports a header that Skein lets no route change. `side` is "request" or "response". */
+bool hap_can_edit(struct config *config, const struct line *line, const char *side,
+                  const char *name);
+/* Returns a new duration within the range, and reports a change. */
+json_t *hap_clamped(struct config *config, const struct line *line, enum import_kind kind,
+                    const char *what, long ms, long low, long high);
 
 /* patterns.c */
 bool hap_in_ranges(const json_t *ranges, json_int_t number);

@@ -138,7 +138,7 @@ static const char *header_value(const struct view *view, const struct line *line
         const char *text = edit->format != NULL ? edit->text : hap_absent;
         bool is_list = strchr(text, ',') != NULL || strstr(text, "%{cert.") != NULL ||
                        (strstr(text, "%{request.header.") != NULL && !same(text, HOST_HEADER));
-        return whole || !is_list ? text : NULL;
+        return (whole || !is_list) && !text_at_is(edit->value, "action", "Replace") ? text : NULL;
     }
     if (strcasecmp(name, "host") == 0) {
         return HOST_HEADER;
@@ -538,6 +538,9 @@ static struct test on_header(const struct view *view, struct test test, const ch
          at = last_edit(view, at - 1, header)) {
         const struct rule *edit = view->effects[at - 1];
         bool adds = same(text_at(edit->value, "action"), "Add") && test.subject != HOST;
+        if (text_at_is(edit->value, "action", "Replace")) {
+            return constant(&test, -1);
+        }
         if (edit->format == NULL ||
             (test.comparison == FOUND && test.occurrence <= 1 && test.subject != COOKIE)) {
             return constant(&test, edit->format != NULL);

@@ -141,13 +141,6 @@ static int by_order(const void *left, const void *right)
     return (one > other) - (one < other);
 }
 
-static void add_group(struct config *config, struct list *rules, const struct list *group)
-{
-    for (size_t i = 0; group != NULL && i < group->count; i++) {
-        hap_push(config, rules, group->items[i]);
-    }
-}
-
 /* A host that refuses other server names needs no copies of the rules for them. */
 static struct rule *require_server_name(struct config *config, const struct line *line,
                                         const char *host)
@@ -172,18 +165,18 @@ static struct list rules_of_host(struct config *config, const struct bind *bind,
     if (first > 0) {
         hap_push(config, &rules, require_server_name(config, bind->server_name_rule->line, host));
     }
-    add_group(config, &rules, hap_find(bind->groups, ""));
-    add_group(config, &rules, hap_find(bind->groups, host));
+    hap_append(config, &rules, hap_find(bind->groups, ""));
+    hap_append(config, &rules, hap_find(bind->groups, host));
     if (*host == '*' && hap_is_http(bind->entry.frontend)) {
-        add_group(config, &rules, partial);
+        hap_append(config, &rules, partial);
         partial = NULL;
     }
     for (const char *rest = host; partial != NULL && *rest != '\0'; rest++) {
         char *key = hap_printf(config, "~%s", rest);
         for (size_t len = strlen(rest); len > 0 && hap_spend(config, 4); key[len--] = '\0') {
             const struct list *group = hap_find(bind->groups, key);
-            add_group(config, &rules,
-                      group != NULL && strstr(host, key + 1) == rest ? group : NULL);
+            hap_append(config, &rules,
+                       group != NULL && strstr(host, key + 1) == rest ? group : NULL);
         }
     }
     if (rules.count > 0) {

@@ -6,7 +6,6 @@
 
 #include "admin/import/haproxy/rules.h"
 
-#include <arpa/inet.h>
 #include <strings.h>
 
 static void add_request_edit(json_t *spec, json_t *edit)
@@ -25,21 +24,12 @@ struct forwardfor {
 /* HAProxy accepts address bits beyond the prefix, as in 127.0.0.1/8. Returns NULL if invalid. */
 static json_t *network_of(struct config *config, const char *text)
 {
-    char *length = hap_printf(config, "%s", same(text, "localhost") ? "127.0.0.1" : text);
-    const char *address = strsep(&length, "/");
-    int family = strchr(address, ':') != NULL ? AF_INET6 : AF_INET;
-    long all = family == AF_INET6 ? 128 : 32;
-    long bits = length != NULL ? hap_number(length) : all;
-    uint8_t bytes[16];
-    if (inet_pton(family, address, bytes) != 1 || bits < 0 || bits > all) {
+    struct cidr cidr;
+    struct err_info err;
+    if (cidr_parse_masked(same(text, "localhost") ? "127.0.0.1" : text, &cidr, &err) != RC_OK) {
         return NULL;
     }
-    for (long bit = bits; bit < all; bit++) {
-        bytes[bit / 8] &= (uint8_t) ~(0x80 >> bit % 8);
-    }
-    char first[INET6_ADDRSTRLEN];
-    return hap_keep(config,
-                    json_sprintf("%s/%ld", inet_ntop(family, bytes, first, sizeof(first)), bits));
+    return hap_keep(config, network_json(&cidr, true));
 }
 
 static void read_forwardfor(struct config *config, const struct line *line, struct forwardfor *both)
@@ -55,7 +45,7 @@ static void read_forwardfor(struct config *config, const struct line *line, stru
         if (same(hap_take(line, at), "if-none")) {
             if_none = true;
         } else if (same(word(line, at), "header") && *value != '\0') {
-            both->name = hap_take(line, ++at);
+            both->name = hap_can_edit(config, line, "request", hap_take(line, ++at)) ? value : NULL;
         } else if (network != NULL) {
             both->except = both->except != NULL ? both->except : hap_keep(config, json_array());
             (void)json_array_append(both->except, network);
@@ -183,6 +173,11 @@ static void put_timeouts(struct config *config, json_t *spec, const struct secti
 {
     json_t *client = hap_timeout(config, frontend, "timeout client");
     json_t *server = hap_timeout(config, backend, "timeout server");
+    json_t *of_rules = json_copy(json_object_get(spec, "timeouts")); /* from set-timeout */
+    if (has_member(of_rules, "server")) {
+        json_decref(server);
+        server = json_incref(json_object_get(of_rules, "server"));
+    }
     client = client != NULL ? client : json_string("24d");
     server = server != NULL ? server : json_string("24d");
     json_t *timeouts = hap_object(spec, "timeouts");
@@ -196,6 +191,7 @@ static void put_timeouts(struct config *config, json_t *spec, const struct secti
         put(timeouts, "client", json_incref(client));
         put(timeouts, "server", json_incref(server));
     }
+    (void)json_object_update_new(timeouts, of_rules);
     json_decref(client);
     json_decref(server);
 }
@@ -204,7 +200,9 @@ void hap_put_backend_excepted(struct config *config, json_t *spec, const struct 
                               struct section *backend, long port)
 {
     const char *name = hap_emit_backend(config, backend, port);
-    put(spec, "to", json_pack("[{ss}]", "backend", name));
+    if (!has_member(spec, "to")) { /* a rule on rand has named two targets */
+        put(spec, "to", json_pack("[{ss}]", "backend", name));
+    }
     put_timeouts(config, spec, frontend, backend);
     hap_put_retries(config, spec, frontend, backend);
     if (!hap_is_http(frontend)) {

@@ -51,11 +51,22 @@ static void read_global(struct config *config, const struct section *section)
         read_limit(config, line);
         if (same(word(line, 0), "ssl-default-server-options")) {
             hap_read_server_options(config, line, 1, config->server_defaults);
+            const char *old =
+                word(line, hap_position(line, 1, "force-sslv3 force-tlsv10 force-tlsv11"));
+            if (json_object_del(config->server_defaults, old) == 0) {
+                REPORT(config, line, IMPORT_TUNING, "server option %s is left out", old);
+            }
         }
         if (same(word(line, 0), "ssl-default-server-ciphers") && config->import->is_strict &&
             !same(word(line, 1), "PROFILE=SYSTEM")) {
             put(config->server_defaults, "ciphers", json_string(word(line, 1)));
             line->used = true;
+        }
+        if (same(word(line, 0), "chroot")) {
+            config->chroot = word(line, 1);
+        }
+        if (same(word(line, 0), "unix-bind") && *hap_option(line, 1, "prefix") != '\0') {
+            config->bind_prefix = hap_option(line, 1, "prefix");
         }
         config->has_dhe |= among(word(line, 0), "ssl-dh-param-file tune.ssl.default-dh-param");
         if (same(word(line, 0), "ssl-server-verify")) {
@@ -159,6 +170,8 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
     struct group group = {.sources = sources};
     struct config config = {.import = import,
                             .file = sources->file,
+                            .chroot = "",
+                            .bind_prefix = "",
                             .inputs = sources->inputs,
                             .compact = form >= COMPACT,
                             .one_table = form == ONE_TABLE};
@@ -176,6 +189,7 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
     config.certificates = hap_keep(&config, json_object());
     config.networks = hap_keep(&config, json_object());
     config.server_defaults = hap_keep(&config, json_object());
+    config.faults = hap_keep(&config, json_object());
     config.named = hap_keep(&config, json_object());
     size_t before = json_array_size(import->objects);
     const struct import counts = *import;

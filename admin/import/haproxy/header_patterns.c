@@ -70,9 +70,7 @@ static struct list read_alternatives(struct expansion *self, int depth)
             }
             heads = joined;
         }
-        for (size_t i = 0; i < heads.count; i++) {
-            hap_push(config, &all, heads.items[i]);
-        }
+        hap_append(config, &all, &heads);
         self->has_failed |= all.count > PATTERNS_MAX;
         has_more = *self->at == '|';
         self->at += has_more;

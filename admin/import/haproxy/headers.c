@@ -3,13 +3,15 @@
  */
 #include "admin/import/haproxy/rules.h"
 
+#include "proto/validate/checks.h"
+
 #include <stdlib.h>
 #include <strings.h>
 
 #define ANY_VALUE   "^ ^.* .* ^.*$ ^(?i).* ^(?i).*$"
 #define WHOLE_VALUE "(.*) ^(.*) ^(.*)$ (.*)$ ^(?i)(.*) ^(?i)(.*)$"
 
-enum { STATUS_MIN = 100, STATUS_MAX = 599 };
+enum { STATUS_MIN = 100, STATUS_MAX = 599, HSTS_S_MAX = 3650 * 86400 };
 
 static bool is_header(const struct rule *rule, const char *name)
 {
@@ -34,6 +36,20 @@ static const char *with_sample(struct config *config, const char *format, const 
     return strchr(format, '\\') == NULL ? format : NULL;
 }
 
+/* Skein replaces each line that matches, as HAProxy does. */
+static const char *read_expression(struct config *config, struct rule *rule,
+                                   const struct line *line)
+{
+    const char *replacement = hap_replacement(config, word(line, 4));
+    if (replacement == NULL || is_header(rule, "host") || is_header(rule, "location")) {
+        return "the new value can contain the old one, or else only text and groups";
+    }
+    rule->format = hap_escape(config, replacement, '%');
+    set_action(config, rule, "Replace");
+    put(rule->value, "match", json_string(hap_anywhere(config, word(line, 3))));
+    return NULL;
+}
+
 /* A replacement equals setting the header, if it needs no part of the old value but all of it. */
 static const char *read_replace(struct config *config, struct rule *rule, const struct line *line)
 {
@@ -45,12 +61,11 @@ static const char *read_replace(struct config *config, struct rule *rule, const 
     if (same(word(line, 1), "replace-value") && !is_host) {
         return "Skein cannot replace one element of a header";
     }
-    if (rule->action == EDIT_RESPONSE) {
+    if (rule->phase != AFTER_RESPONSE && rule->action == EDIT_RESPONSE &&
+        is_header(rule, "location")) {
         rule->pattern = regex;
         rule->format = word(line, 4);
-        return is_header(rule, "location") && rule->phase != AFTER_RESPONSE
-                   ? NULL
-                   : "of a response's headers, only Location can be changed by an expression";
+        return NULL;
     }
     const char *sample = NULL;
     if (among(regex, WHOLE_VALUE)) {
@@ -61,8 +76,8 @@ static const char *read_replace(struct config *config, struct rule *rule, const 
         sample = "req.hdr(host),field(1,:)";
     }
     rule->format = with_sample(config, word(line, 4), sample);
-    if (rule->format == NULL) {
-        return "the new value can contain the old one, but not a part of it";
+    if (rule->format == NULL || rule->action == EDIT_RESPONSE) {
+        return read_expression(config, rule, line);
     }
     bool any = among(regex, ANY_VALUE " " WHOLE_VALUE);
     if (!is_host) {
@@ -114,18 +129,20 @@ static bool read_location_regsub(struct config *config, struct rule *rule)
 static const char *read_hsts(struct config *config, struct rule *rule, const struct line *line)
 {
     const char *value = rule->format;
-    const char *age = value != NULL ? strcasestr(value, "max-age=") : NULL;
-    if (age == NULL || strchr(value, '%') != NULL) {
+    const char *age = strcasestr(value, "max-age=");
+    if (age == NULL || strchr(value, '%') != NULL || after(word(line, 1), "replace-") != NULL) {
         return "Skein can only set this header to a fixed value with max-age";
     }
     age += strlen("max-age=");
+    long seconds = MIN(strtol(age + (*age == '"'), NULL, 10), (long)INT32_MAX);
     REPORT(
         config, line, IMPORT_APPROXIMATION,
         "Strict-Transport-Security is sent only by routes with TLS; behind a proxy that ends TLS, "
         "set hsts and trustedProxies in Settings");
     rule->value = hap_keep(
         config, json_pack("{so sb sb}", "maxAge",
-                          json_sprintf("%lds", strtol(age + (*age == '"'), NULL, 10)),
+                          hap_clamped(config, line, IMPORT_HEADERS, "max-age",
+                                      MAX(seconds, 0L) * 1000, 0, HSTS_S_MAX * 1000L),
                           "includeSubdomains", strcasestr(value, "includeSubDomains") != NULL,
                           "preload", strcasestr(value, "preload") != NULL));
     return NULL;
@@ -146,12 +163,11 @@ const char *hap_read_header(struct config *config, struct rule *rule, const stru
     } else if (end != (action < 0 ? 5U : deletes ? 3U : 4U)) {
         return "it has too many or too few arguments";
     }
-    if (action < 0) {
-        return read_replace(config, rule, line);
-    }
+    bool is_request = rule->action == EDIT_REQUEST;
+    bool is_hsts = !is_request && is_header(rule, "Strict-Transport-Security");
+    bool stops_upgrades = deletes && is_request && is_header(rule, "Upgrade");
     rule->format = deletes ? NULL : word(line, 3);
-    bool stops_upgrades = deletes && rule->action == EDIT_REQUEST && is_header(rule, "Upgrade");
-    if (!stops_upgrades &&
+    if (action >= 0 && !stops_upgrades &&
         (is_header(rule, "Connection") || is_header(rule, "Keep-Alive") ||
          is_header(rule, "Upgrade") ||
          (deletes && (is_header(rule, "Proxy") || is_header(rule, "Proxy-Connection"))))) {
@@ -159,8 +175,14 @@ const char *hap_read_header(struct config *config, struct rule *rule, const stru
                word(line, 1), rule->name);
         return NULL;
     }
-    if (rule->action == EDIT_RESPONSE && is_header(rule, "Strict-Transport-Security")) {
+    if (is_hsts && !deletes) {
         return read_hsts(config, rule, line);
+    }
+    rule->is_unsent = !stops_upgrades && !rule->has_pattern_name &&
+                      !(is_request && is_header(rule, "host")) &&
+                      !hap_can_edit(config, line, is_request ? "request" : "response", rule->name);
+    if (action < 0) {
+        return read_replace(config, rule, line);
     }
     if (action != 0 || rule->phase != RESPONSE || !is_header(rule, "location") ||
         !read_location_regsub(config, rule)) {
@@ -213,8 +235,9 @@ void hap_absorb_response_tests(struct config *config, struct rule *rule)
 {
     const char *action = text_at(rule->value, "action");
     bool is_hsts = json_object_get(rule->value, "maxAge") != NULL;
-    /* Two alternatives of an Add could both apply. */
-    bool takes_statuses = *action != '\0' && (!rule->has_alternatives || !same(action, "Add"));
+    /* Two alternatives of an Add or a Replace could both apply. */
+    bool takes_statuses =
+        *action != '\0' && (!rule->has_alternatives || !among(action, "Add Replace"));
     struct list tests = rule->tests;
     rule->tests = (struct list){0};
     rule->value = hap_keep(config, json_copy(rule->value));
@@ -241,7 +264,8 @@ void hap_absorb_response_tests(struct config *config, struct rule *rule)
         } else if (own && test->negated && is_hsts) {
             REPORT(config, rule->line, IMPORT_HEADERS,
                    "Strict-Transport-Security also replaces that of a server");
-        } else if (!own || test->negated || !(same(action, "Delete") || rule->pattern != NULL)) {
+        } else if (!own || test->negated ||
+                   !(among(action, "Delete Replace") || rule->pattern != NULL)) {
             hap_push(config, &rule->tests, tests.items[i]);
         }
     }
@@ -281,8 +305,8 @@ const char *hap_read_source(struct config *config, struct rule *rule, const stru
 {
     struct list calls = hap_sample(config, word(line, 2));
     const struct call *fetch = calls.count == 1 && end == 3 ? calls.items[0] : NULL;
-    if (fetch == NULL || !among(fetch->name, "req.hdr req.hdr_ip") || *call_arg(fetch, 0) == '\0' ||
-        strcasecmp(call_arg(fetch, 0), "Forwarded") == 0 ||
+    if (fetch == NULL || !among(fetch->name, "req.hdr req.hdr_ip") ||
+        !is_token(call_arg(fetch, 0)) || strcasecmp(call_arg(fetch, 0), "Forwarded") == 0 ||
         (fetch->args.count > 1 && (fetch->args.count > 2 || !among(call_arg(fetch, 1), "1 -1")))) {
         return "Skein takes the address only from the first or last element of a header";
     }

@@ -116,11 +116,11 @@ static const struct keyword keywords[] = {
     /* Timeouts. */
     {"proxy", "timeout", ON_DEMAND, BOTH,
      "check client client-fin connect queue server server-fin tunnel", NULL},
-    {"proxy", "timeout", IMPORT_SETTINGS, FRONT, "client-hs",
+    {"proxy", "timeout", IMPORT_TIMEOUTS, FRONT, "client-hs",
      "see timeouts.clientHeader of Settings"},
-    {"proxy", "timeout", IMPORT_SETTINGS, FRONT | HTTP, "http-request",
+    {"proxy", "timeout", IMPORT_TIMEOUTS, FRONT | HTTP, "http-request",
      "see timeouts.clientHeader of Settings"},
-    {"proxy", "timeout", IMPORT_SETTINGS, FRONT | HTTP, "http-keep-alive",
+    {"proxy", "timeout", IMPORT_TIMEOUTS, FRONT | HTTP, "http-keep-alive",
      "see timeouts.keepAlive of Settings"},
     {"proxy", "timeout", HARMLESS, BOTH, "tarpit", NULL},
 

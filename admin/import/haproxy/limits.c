@@ -10,28 +10,24 @@
 
 #include <strings.h>
 
-enum { KEY_BYTES_DEFAULT = 32, KEY_BYTES_MAX = 65534 };
+enum {
+    KEY_BYTES_DEFAULT = 32,
+    KEY_BYTES_MAX = 65534,
+    WINDOW_MS_MIN = 100,
+    WINDOW_MS_MAX = 86400000
+};
 
 /* Whether a rule, a script, a peer or the runtime API can raise a general-purpose counter. */
 static bool can_raise_gpc(struct config *config)
 {
     for (size_t i = 0; i < config->sections.count; i++) {
         const struct section *section = config->sections.items[i];
-        if (same(word(section->head, 0), "peers")) {
+        if (same(word(section->head, 0), "peers") ||
+            hap_find(section->settings, "stats socket") != NULL ||
+            hap_find(section->settings, "lua-load") != NULL ||
+            hap_find(section->settings, "lua-load-per-thread") != NULL ||
+            hap_mentions(config, section, "inc_gpc") || hap_mentions(config, section, "-gpc")) {
             return true;
-        }
-        for (size_t j = 0; j < section->lines.count; j++) {
-            const struct line *line = section->lines.items[j];
-            bool raises = after(word(line, 0), "lua-load") != NULL ||
-                          (same(word(line, 0), "stats") && same(word(line, 1), "socket"));
-            for (size_t at = 1; at < line->words.count && !raises; at++) {
-                const char *text = word(line, at);
-                raises = !hap_spend(config, 8) || strstr(text, "inc_gpc") != NULL ||
-                         strstr(text, "-gpc") != NULL;
-            }
-            if (raises) {
-                return true;
-            }
         }
     }
     return false;
@@ -86,11 +82,6 @@ struct tracking {
     const char *table;
 };
 
-static size_t action_position(const struct line *line)
-{
-    return same(word(line, 0), "tcp-request") ? 2 : 1;
-}
-
 /* 0 to 2 for the layers of tcp-request, and 3 for later rules. */
 static int layer_of(const struct line *line)
 {
@@ -107,7 +98,7 @@ static bool precedes(const struct line *first, const struct line *second)
 /* Returns the table that the line counts in, or NULL if it is not a track-sc rule. */
 static const char *tracked_table(const struct section *section, const struct line *line)
 {
-    size_t at = action_position(line);
+    size_t at = hap_verb_position(line);
     if (!among(word(line, 0), "tcp-request http-request") ||
         after(word(line, at), "track-sc") == NULL) {
         return NULL;
@@ -127,10 +118,10 @@ static const char *find_tracking(struct config *config, const struct section *se
         for (size_t i = 0; i < up->lines.count && hap_spend(config, 8); i++) {
             struct line *line = up->lines.items[i];
             const char *table = tracked_table(section, line);
-            const char *key = word(line, action_position(line) + 1);
+            const char *key = word(line, hap_verb_position(line) + 1);
             if (table == NULL ||
                 (number != NULL
-                     ? !same(word(line, action_position(line)) + strlen("track-sc"), number)
+                     ? !same(word(line, hap_verb_position(line)) + strlen("track-sc"), number)
                      : !same(table, wanted))) {
                 continue;
             }
@@ -195,7 +186,10 @@ static const char *put_amount(struct config *config, json_t *limit, const struct
                 bool is_shared =
                     same(word(table, 0), "table") || *hap_option(table, 1, "peers") != '\0';
                 put(limit, "requests", json_integer(amount));
-                put(limit, "window", hap_duration(config, table, period));
+                long ms = hap_milliseconds(hap_keep(config, hap_duration(config, table, period)));
+                put(limit, "window",
+                    hap_clamped(config, table, IMPORT_LIMITS, "the period", ms, WINDOW_MS_MIN,
+                                WINDOW_MS_MAX));
                 put(limit, "countRejected", json_true());
                 put(limit, "scope", is_shared ? json_string("Cluster") : NULL);
                 return NULL;
@@ -406,9 +400,7 @@ static void add_rule(struct config *config, struct list *rules, const struct rul
 static struct list with_test(struct config *config, const struct list *tests, struct test test)
 {
     struct list all = {0};
-    for (size_t i = 0; i < tests->count; i++) {
-        hap_push(config, &all, tests->items[i]);
-    }
+    hap_append(config, &all, tests);
     hap_push(config, &all, hap_test(config, test));
     return all;
 }
@@ -489,9 +481,7 @@ static void resolve_rule(struct config *config, struct section *section, struct 
             struct list more = *text_at(limit, "header") != '\0'
                                    ? header_exists(config, section, line, text_at(limit, "header"))
                                    : (struct list){0};
-            for (size_t k = 0; k < counted->count; k++) {
-                hap_push(config, &more, counted->items[k]);
-            }
+            hap_append(config, &more, counted);
             if (covers(rule, counted)) {
                 add_header_rules(config, rules, rule, &more, find_table(config, tracking.table),
                                  test);

@@ -3,6 +3,8 @@
  */
 #include "admin/import/haproxy/frontend.h"
 
+#include "admin/import/haproxy/backend.h"
+
 /* The addresses that no wildcard of the bind covers. */
 static json_t *addresses_of(struct config *config, const struct bind *bind)
 {
@@ -42,9 +44,16 @@ static void name_setting_to_move(struct config *config, const struct bind *bind)
         {80, "listen.http"}, {443, "listen.https"}, {7946, "cluster.bind"}, {7980, "admin.listen"}};
     for (size_t i = 0; i < ARRAY_LEN(own); i++) {
         bool is_traffic = after(own[i].setting, "listen.") != NULL;
-        bool shares = is_traffic && bind->has_routes && !has_address(bind, "0.0.0.0") &&
-                      !has_address(bind, "::");
-        if (bind->entry.port <= own[i].port && own[i].port <= bind->last_port && !shares) {
+        bool shares = is_traffic && bind->has_routes && !has_address(bind, "0.0.0.0");
+        if (own[i].port < bind->entry.port || bind->last_port < own[i].port) {
+            continue;
+        }
+        if (shares && has_address(bind, "::")) {
+            REPORT(config, bind->line, IMPORT_SETTINGS,
+                   "required setting: IPv6 has its own Listener, so %s of the nodes must have no "
+                   "IPv6 address, and no other Listener may add one",
+                   own[i].setting);
+        } else if (!shares) {
             REPORT(config, bind->line, IMPORT_SETTINGS,
                    "required setting: on each node, set %s to %sanother port than %ld; until then, "
                    "this %s stays PortNotAvailable",
@@ -211,8 +220,14 @@ void hap_open_port(struct frontends *all, struct bind *bind, const char *port)
 
 static struct bind *find_target(struct frontends *all, const char *server)
 {
+    const char *path = hap_socket_path(all->config, server);
+    struct bind *socket = path != NULL ? hap_find(all->sockets, path) : NULL;
     server += after(server, "unix@") != NULL || after(server, "ipv4@") != NULL ? 5 : 0;
-    struct bind *socket = hap_find(all->sockets, server);
+    if (socket == NULL) { /* the same words in both lines, or an abstract socket */
+        socket = hap_find(
+            all->sockets,
+            hap_printf(all->config, "%s%s", path != NULL ? all->config->bind_prefix : "", server));
+    }
     const char *colon = strrchr(server, ':');
     const struct list *binds = colon != NULL ? hap_find(all->ports, colon + 1) : NULL;
     if (binds == NULL) {

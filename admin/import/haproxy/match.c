@@ -221,22 +221,26 @@ static void put_when(struct config *config, json_t *when, struct test test)
     put(put_value_match(config, when, test), "invert", test.negated ? json_true() : NULL);
 }
 
+json_t *hap_header_value(const char *text)
+{
+    text += strspn(text, " \t");
+    size_t len = strlen(text);
+    while (len > 0 && strchr(" \t", text[len - 1]) != NULL) {
+        len--;
+    }
+    return json_stringn(text, len);
+}
+
 static void put_header(struct config *config, json_t *spec, const struct rule *rule)
 {
     json_t *edit = json_copy(rule->value);
     if (rule->format != NULL) {
-        /* The recipient ignores the blanks around a value. */
-        const char *text = rule->text + strspn(rule->text, " \t");
-        size_t len = strlen(text);
-        while (len > 0 && strchr(" \t", text[len - 1]) != NULL) {
-            len--;
-        }
-        put(edit, "value", json_stringn(text, len));
+        put(edit, "value", hap_header_value(rule->text));
         /* HAProxy also sends a header whose samples are all missing. */
         if (hap_matches(config,
                         "(?:%\\{(?:query|cert\\.|tls\\.|request\\.(?!target|id|header\\.host\\}))[^"
                         "}]*\\})+",
-                        strchr(text, '%') != NULL ? text_at(edit, "value") : "-") > 0) {
+                        strchr(rule->text, '%') != NULL ? text_at(edit, "value") : "-") > 0) {
             put(edit, "omitEmpty", json_false());
         }
     }
@@ -283,51 +287,79 @@ static bool is_dropped_later(const struct view *view, size_t at)
     return false;
 }
 
+/* Returns why the effect at this position cannot be added, or NULL. */
+static const char *put_effect(const struct view *view, json_t *spec, size_t at, bool local)
+{
+    struct config *config = view->config;
+    const struct rule *rule = view->effects[at];
+    const char *cause = NULL;
+    if (rule->action == SET_TIMEOUT && !local) {
+        (void)json_object_update(hap_object(spec, "timeouts"), rule->value);
+    }
+    if (rule->action >= SET_VARIABLE || (local && rule->phase != AFTER_RESPONSE) ||
+        rule->is_unsent || is_dropped_later(view, at)) {
+        return NULL;
+    }
+    if (rule->action == REWRITE) {
+        if (rule->value != NULL) {
+            (void)json_array_extend(hap_array(hap_object(spec, "rewrite"), "query"), rule->value);
+        }
+    } else if (rule->pattern != NULL) {
+        cause = put_location(config, spec, rule);
+    } else if (json_object_get(rule->value, "maxAge") != NULL) {
+        put(spec, "hsts", view->entry->tls != NULL ? json_incref(rule->value) : NULL);
+        /* Without any certificate, a proxy in front ends TLS, and its clients get the header.
+         */
+        if (view->entry->tls == NULL && json_object_size(config->certificates) == 0) {
+            REPORT(config, rule->line, IMPORT_HEADERS,
+                   "no port has a certificate, so Strict-Transport-Security is not sent; move "
+                   "it to hsts in Settings");
+        }
+    } else if (same(rule->name, UNUSUAL_HEADERS)) {
+        put(spec, "dropUnusualHeaders", json_true());
+    } else if (hap_edits(rule, "host")) {
+        cause = put_host(view, spec, at);
+        if (rule->has_pattern_name) {
+            put_header(config, spec, rule);
+        }
+    } else if (hap_edits(rule, "upgrade")) {
+        put(spec, "upgrades", json_false());
+        if (rule->has_pattern_name) {
+            put_header(config, spec, rule);
+        }
+    } else {
+        put_header(config, spec, rule);
+    }
+    return cause;
+}
+
+static const char *fault_of_edits(struct config *config, const json_t *spec)
+{
+    return hap_fault(config, "Route",
+                     json_pack("{sO* sO*}", "headers", value_at(spec, "headers"), "rewrite",
+                               value_at(spec, "rewrite")));
+}
+
 bool hap_put_effects(const struct view *view, json_t *spec, bool local)
 {
     struct config *config = view->config;
-    for (size_t i = 0; i < view->count; i++) {
-        const struct rule *rule = view->effects[i];
-        const char *cause = NULL;
-        if (rule->action >= SET_VARIABLE || (local && rule->phase != AFTER_RESPONSE) ||
-            is_dropped_later(view, i)) {
-            continue;
-        }
-        if (rule->action == REWRITE) {
-            if (rule->value != NULL) {
-                (void)json_array_extend(hap_array(hap_object(spec, "rewrite"), "query"),
-                                        rule->value);
-            }
-        } else if (rule->pattern != NULL) {
-            cause = put_location(config, spec, rule);
-        } else if (json_object_get(rule->value, "maxAge") != NULL) {
-            put(spec, "hsts", view->entry->tls != NULL ? json_incref(rule->value) : NULL);
-            /* Without any certificate, a proxy in front ends TLS, and its clients get the header.
-             */
-            if (view->entry->tls == NULL && json_object_size(config->certificates) == 0) {
-                REPORT(config, rule->line, IMPORT_HEADERS,
-                       "no port has a certificate, so Strict-Transport-Security is not sent; move "
-                       "it to hsts in Settings");
-            }
-        } else if (same(rule->name, UNUSUAL_HEADERS)) {
-            put(spec, "dropUnusualHeaders", json_true());
-        } else if (hap_edits(rule, "host")) {
-            cause = put_host(view, spec, i);
-            if (rule->has_pattern_name) {
-                put_header(config, spec, rule);
-            }
-        } else if (hap_edits(rule, "upgrade")) {
-            put(spec, "upgrades", json_false());
-            if (rule->has_pattern_name) {
-                put_header(config, spec, rule);
-            }
-        } else {
-            put_header(config, spec, rule);
-        }
-        if (cause != NULL) {
-            LOST(config, rule->line, "%s; the traffic that this rule covers is refused", cause);
-            return false;
+    json_t *earlier = json_deep_copy(spec);
+    const char *cause = NULL;
+    size_t at = 0;
+    while (cause == NULL && at < view->count) {
+        cause = put_effect(view, spec, at++, local);
+    }
+    if (cause == NULL && view->count > 0 &&
+        fault_of_edits(config, spec) != NULL) { /* find its line */
+        for (at = 0; cause == NULL && at < view->count && hap_spend(config, 256 * at);) {
+            (void)put_effect(view, earlier, at++, local);
+            cause = fault_of_edits(config, earlier);
         }
     }
-    return true;
+    json_decref(earlier);
+    if (cause != NULL) {
+        LOST(config, view->effects[at - 1]->line,
+             "%s; the traffic that this rule covers is refused", cause);
+    }
+    return cause == NULL;
 }

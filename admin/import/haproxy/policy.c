@@ -75,12 +75,16 @@ bool hap_read_policy(struct config *config, const struct line *line, size_t at, 
     return test->policy != NULL && hap_keep(config, test->policy) != NULL;
 }
 
-static bool add_auth(json_t *policies, const struct rule *rule, json_t *auth)
+static bool add_auth(struct config *config, json_t *policies, const struct rule *rule, json_t *auth)
 {
     if (rule->action != DENY || !same(word(rule->line, 1), "auth")) {
         return false;
     }
-    if (same(word(rule->line, 2), "realm")) {
+    if (same(word(rule->line, 2), "realm") &&
+        hap_matches(config, "[^\"\\\\[:cntrl:]]{0,256}", word(rule->line, 3)) <= 0) {
+        REPORT(config, rule->line, IMPORT_HEADERS,
+               "the realm is left out: it has more than 256 bytes, a quote or a backslash");
+    } else if (same(word(rule->line, 2), "realm")) {
         put(hap_object(auth, "basic"), "realm", json_string(word(rule->line, 3)));
     }
     json_t *earlier = json_object_get(policies, "auth");
@@ -152,7 +156,7 @@ bool hap_apply_policy(struct config *config, json_t **policies, const struct rul
         (void)json_array_extend(hap_array(policy, "exempt"), exempt);
     }
     (void)hap_spend(config, 64 * json_array_size(json_object_get(policy, "exempt")));
-    if (test->negated || !(same(test->name, "auth") ? add_auth(all, rule, policy)
+    if (test->negated || !(same(test->name, "auth") ? add_auth(config, all, rule, policy)
                                                     : add_limit(config, all, rule, policy))) {
         return false;
     }

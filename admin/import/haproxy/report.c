@@ -200,7 +200,7 @@ enum { CAPACITY_MIN = 1000 }; /* a lower maxconn protects the servers, not HAPro
 static void report_difference(struct config *config, struct line *line, const struct keyword *row)
 {
     const char *argument = word(line, 1);
-    if (row->kind == IMPORT_SETTINGS) {
+    if (row->kind == IMPORT_TIMEOUTS && hap_is_duration(word(line, 2))) {
         bool is_idle = same(argument, "http-keep-alive");
         json_t *time = hap_keep(config, hap_duration(config, line, word(line, 2)));
         line->used = hap_milliseconds(time) > (is_idle ? DEFAULT_KEEP_ALIVE_MS : DEFAULT_HEAD_MS);

@@ -4,6 +4,7 @@
 #include "admin/import/haproxy/backend.h"
 
 #include "node/base/cidr.h"
+#include "node/base/socket_path.h"
 #include "proto/validate/acme_dns.h"
 
 enum {
@@ -16,7 +17,7 @@ enum {
 bool hap_has_name(const struct server *server)
 {
     struct addr addr;
-    return server->host != NULL && *server->host != '[' &&
+    return server->host != NULL && *server->host != '[' && socket_path_of(server->host) == NULL &&
            addr_parse_ip(server->host, strlen(server->host), &addr) != RC_OK;
 }
 

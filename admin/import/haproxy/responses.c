@@ -13,9 +13,9 @@ json_t *hap_respond(long status)
 static void add_header(json_t *spec, const char *name, const char *format, bool always)
 {
     (void)json_array_append_new(hap_array(hap_object(spec, "headers"), "response"),
-                                json_pack("{ss ss ss so*}", "action",
+                                json_pack("{ss ss so so*}", "action",
                                           strcasecmp(name, "Cache-Control") == 0 ? "Set" : "Add",
-                                          "name", name, "value", format, "always",
+                                          "name", name, "value", hap_header_value(format), "always",
                                           always ? json_true() : NULL));
 }
 
@@ -113,20 +113,14 @@ static const char *read_file(struct config *config, const struct line *line, con
                          : hap_printf(config, "%s is not beside this file, or is not text", path);
 }
 
-/* An error file is a whole HTTP response, and its own status is the one that is sent. */
-static const char *read_error_file(struct config *config, json_t *spec, const struct line *line,
-                                   const char *path)
+bool hap_parse_response(struct config *config, json_t *spec, const struct line *line,
+                        const char *text)
 {
-    const char *text = NULL;
-    const char *cause = read_file(config, line, path, &text);
-    if (cause != NULL) {
-        return cause;
-    }
     json_t *respond = hap_object(spec, "respond");
     char *rest = hap_printf(config, "%s", text);
     const char *status = strchr(strsep(&rest, "\n"), ' ');
     if (after(text, "HTTP/1.") == NULL || status == NULL) {
-        return hap_printf(config, "%s does not start with a status line", path);
+        return false;
     }
     put(respond, "status", json_integer(hap_number(hap_printf(config, "%.3s", status + 1))));
     (void)json_object_del(spec, "headers");
@@ -138,13 +132,14 @@ static const char *read_error_file(struct config *config, json_t *spec, const st
         value = value != NULL ? value + strspn(value, " \t") : hap_new(config, 1);
         if (strcasecmp(name, "Content-Type") == 0) {
             put(respond, "contentType", json_string(value));
-        } else if (strcasecmp(name, "Content-Length") != 0 && strcasecmp(name, "Connection") != 0) {
+        } else if (strcasecmp(name, "Content-Length") != 0 && strcasecmp(name, "Connection") != 0 &&
+                   hap_can_edit(config, line, "response", name)) {
             add_header(spec, name, hap_escape(config, value, '%'), false);
         }
     }
     (void)strsep(&rest, "\n");
     put(respond, "body", json_string(hap_escape(config, rest != NULL ? rest : "", '%')));
-    return NULL;
+    return true;
 }
 
 static const char *read_payload(struct config *config, const struct section *section,
@@ -158,11 +153,13 @@ static const char *read_payload(struct config *config, const struct section *sec
                         hap_printf(config, "errorfile %ld", status));
         (void)json_object_del(respond, "contentType");
         (void)json_object_del(rule->value, "headers");
-        if (same(kind, "errorfile") || named != NULL) {
-            return read_error_file(config, rule->value, rule->line,
-                                   same(kind, "errorfile") ? operand : word(named, 2));
+        const char *path = same(kind, "errorfile") ? operand : word(named, 2);
+        const char *text = NULL;
+        const char *cause = *path != '\0' ? read_file(config, rule->line, path, &text) : NULL;
+        if (text != NULL && !hap_parse_response(config, rule->value, rule->line, text)) {
+            cause = hap_printf(config, "%s does not start with a status line", path);
         }
-        return NULL;
+        return cause;
     }
     const char *text = operand;
     const char *cause =
@@ -203,7 +200,9 @@ const char *hap_read_return(struct config *config, const struct section *section
             REPORT(config, line, IMPORT_APPROXIMATION,
                    "hdr %s is left out: the router controls this header", operand);
         } else if (same(option, "hdr")) {
-            add_header(rule->value, operand, word(line, at), false);
+            if (hap_can_edit(config, line, "response", operand)) {
+                add_header(rule->value, operand, word(line, at), false);
+            }
         } else if (kind == NULL &&
                    among(option,
                          "string lf-string file lf-file errorfile errorfiles default-errorfiles")) {
@@ -238,5 +237,6 @@ json_t *hap_page_of(struct config *config, const struct rule *rule)
     }
     json_t *page = hap_keep(config, json_copy(json_object_get(rule->value, "respond")));
     put(page, "body", json_string(body));
-    return page;
+    return hap_fault(config, "Route", json_pack("{s[O]}", "errorPages", page)) == NULL ? page
+                                                                                       : NULL;
 }

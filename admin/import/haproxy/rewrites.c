@@ -100,7 +100,12 @@ static const char *replace_path(struct config *config, struct rule *rule, const 
     rule->guard = guard_of(config, regex);
     rule->pattern = hap_anywhere(config, regex);
     rule->replacement = replacement;
-    return NULL;
+    if (rule->action != REWRITE) {
+        return NULL; /* a redirect can have any path */
+    }
+    return hap_fault(config, "Route",
+                     json_pack("{ss s{s[{ss}]} s{ss}}", "pathForm", "Raw", "match", "paths",
+                               "match", rule->pattern, "rewrite", "replacePath", replacement));
 }
 
 /* An expression for the target is applied to the path alone. */

@@ -8,41 +8,25 @@
 
 #include <strings.h>
 
-enum { PAGE_BYTES_MAX = 32 << 10, ALL_PAGES_BYTES_MAX = 8 << 20 };
+enum { ALL_PAGES_BYTES_MAX = 8 << 20 };
 
-/* An error file is a whole HTTP response. Returns its contentType and body, or NULL. */
+/* Returns the errorPages entry for an error file, or NULL. */
 static json_t *parse_page(struct config *config, const struct line *line, const char *text)
 {
-    char *rest = hap_printf(config, "%s", text);
-    const char *status = strchr(strsep(&rest, "\n"), ' ');
-    if (after(text, "HTTP/") == NULL || status == NULL ||
-        after(status + 1, word(line, 1)) == NULL) {
+    json_t *spec = hap_keep(config, json_object());
+    if (!hap_parse_response(config, spec, line, text) ||
+        integer_at(spec, "respond.status") != hap_number(word(line, 1))) {
         return NULL;
     }
-    const char *type = NULL;
-    while (rest != NULL) {
-        char *field = strsep(&rest, "\n");
-        field[strcspn(field, "\r")] = '\0';
-        if (*field == '\0') {
-            break;
-        }
-        if (strncasecmp(field, "content-type:", 13) == 0) {
-            type = field + 13 + strspn(field + 13, " \t");
-        } else if (strncasecmp(field, "content-length:", 15) != 0 &&
-                   strncasecmp(field, "connection:", 11) != 0 &&
-                   strncasecmp(field, "cache-control:", 14) != 0) {
+    const json_t *headers = value_at(spec, "headers.response");
+    for (size_t i = 0; i < json_array_size(headers); i++) {
+        if (strcasecmp(text_at(json_array_get(headers, i), "name"), "Cache-Control") != 0) {
             REPORT(config, line, IMPORT_ERROR_PAGE,
                    "of the error file's headers, only Content-Type is kept");
         }
     }
-    bool valid = rest != NULL && strlen(rest) <= PAGE_BYTES_MAX &&
-                 (type == NULL || (strchr(type, '/') != NULL && strlen(type) < 256));
-    for (const char *at = rest; valid && *at != '\0'; at++) {
-        valid = ((unsigned char)*at >= ' ' && *at != '\x7f') || strchr("\r\n\t", *at) != NULL;
-    }
-    return valid ? json_pack("{si ss* ss}", "status", (int)hap_number(word(line, 1)), "contentType",
-                             type, "body", rest)
-                 : NULL;
+    (void)json_object_del(spec, "headers");
+    return json_incref(hap_page_of(config, &(struct rule){.value = spec}));
 }
 
 static json_t *page_of(struct frontends *all, struct line *line)
@@ -209,7 +193,7 @@ static void put_unique_id(struct config *config, const struct section *frontend,
 {
     const struct line *header = hap_setting(frontend, "unique-id-header");
     const struct line *format = header != NULL ? hap_setting(frontend, "unique-id-format") : NULL;
-    if (format == NULL) {
+    if (format == NULL || !hap_can_edit(config, header, "request", word(header, 1))) {
         return;
     }
     if (!is_opaque_id(word(format, 1)) || format->variable) {

@@ -14,6 +14,28 @@ enum { ROUTE_WORK = 4096 };
 
 static void run(struct walk *walk, struct state state);
 
+/* Divides the requests between two backends, whose routes `own` and `other` must be alike. */
+static bool put_shares(struct config *config, const struct state *state, json_t *spec, json_t *own,
+                       json_t *other)
+{
+    for (size_t i = 0; i < 2; i++) {
+        json_t *route = i == 0 ? other : own;
+        json_t *target = json_array_get(json_object_get(route, "to"), 0);
+        put(target, "weight", json_incref(json_array_get(state->down->ranges, i)));
+        (void)json_array_insert(hap_array(spec, "to"), 0, target);
+        (void)json_object_del(route, "to");
+    }
+    if (json_equal(own, other) && !has_member(own, "sticky") &&
+        value_at(hap_route_fields(state->backend), "hash.text") == NULL &&
+        value_at(hap_route_fields(state->fallback), "hash.text") == NULL) {
+        return true;
+    }
+    LOST(config, state->standby->line,
+         "both backends need the same timeouts, retries and headers, and neither a cookie nor a "
+         "hash of the URL; this traffic is refused");
+    return false;
+}
+
 /* Returns false if the fallback would get other headers than its own backend sets. */
 static bool put_fallback(const struct walk *walk, const struct state *state, json_t *spec)
 {
@@ -23,6 +45,9 @@ static bool put_fallback(const struct walk *walk, const struct state *state, jso
     json_t *other = hap_keep(config, json_object());
     hap_put_backend(config, own, entry->frontend, state->backend, entry->port);
     hap_put_backend(config, other, entry->frontend, state->fallback, entry->port);
+    if (state->down->subject == CHANCE) {
+        return put_shares(config, state, spec, own, other);
+    }
     put(spec, "fallback",
         json_pack("{ss sb}", "backend", hap_emit_backend(config, state->fallback, entry->port),
                   "onConnectFailure", false));
@@ -123,6 +148,14 @@ static void refuse(struct walk *walk, struct state *state, const struct rule *ru
     } else {
         state->lost_allow = rule;
     }
+}
+
+/* Fails closed because of a result of hap_fault. */
+static void close_rule(struct walk *walk, struct state *state, const struct rule *rule,
+                       const char *fault)
+{
+    LOST(walk->config, rule->line, "%s; the traffic that this rule covers is refused", fault);
+    respond(state, rule->line, hap_keep(walk->config, hap_respond(503)));
 }
 
 static json_t *joined(struct config *config, json_t *left, json_t *right)
@@ -340,23 +373,33 @@ static void apply_response(struct walk *walk, struct state *state, const struct 
         cause = put_location(walk, state, rule, redirect);
         complete = cause == NULL;
     }
-    if (complete) {
+    const char *fault = complete && strstr(text_at(redirect, "url"), REWRITTEN_PATH) == NULL
+                            ? hap_fault(config, "Route", json_incref(local))
+                            : NULL;
+    if (fault != NULL) {
+        close_rule(walk, state, rule, fault);
+    } else if (complete) {
         respond(state, rule->line, local);
     } else {
         refuse(walk, state, rule, cause);
     }
 }
 
-/* With an earlier rule on nbsrv, one of the two backends becomes the other's fallback. */
+/* With an earlier rule on nbsrv, one of the two backends becomes the other's fallback. With one on
+ * rand, `fallback` is the second target. */
 static struct section *with_standby(struct state *state, struct section *backend)
 {
     struct section *other = state->standby->backend;
     struct section *primary = state->down->negated ? other : backend;
     state->fallback = state->down->negated ? backend : other;
     state->fallback = state->fallback != primary ? state->fallback : NULL;
-    bool equal = primary != NULL && same(word(primary->head, 1), state->down->name) &&
-                 (state->fallback == NULL ||
-                  (primary->rules.count == 0 && state->fallback->rules.count == 0));
+    bool fits = primary != NULL && same(word(primary->head, 1), state->down->name);
+    if (state->down->subject == CHANCE) {
+        fits = other != NULL && backend != NULL && hap_is_http(other) && hap_is_http(backend) &&
+               hap_setting(other, "disabled") == NULL && hap_setting(backend, "disabled") == NULL;
+    }
+    bool equal = fits && (state->fallback == NULL ||
+                          (primary->rules.count == 0 && state->fallback->rules.count == 0));
     return equal ? primary : NULL;
 }
 
@@ -382,7 +425,10 @@ static void apply_backend(struct walk *walk, struct state *state, const struct r
     struct section *backend = rule->backend;
     if (state->standby != NULL && (backend = with_standby(state, backend)) == NULL) {
         refuse(walk, state, state->standby,
-               "nbsrv, unless it chooses between that backend and one other, both without rules");
+               state->down->subject == CHANCE
+                   ? "rand, unless it chooses between two backends without rules"
+                   : "nbsrv, unless it chooses between that backend and one other, both without "
+                     "rules");
         return;
     }
     bool usable = backend != NULL && hap_setting(backend, "disabled") == NULL;
@@ -507,6 +553,7 @@ static const char *describe(const struct walk *walk, const struct test *test)
         [PORT] = "a port from an unset environment variable",
         [SOURCE] = "these client addresses",
         [DOWN] = "nbsrv",
+        [CHANCE] = "rand",
         [STATUS] = "the status",
         [RESPONSE_HEADER] = "this header of the response",
     };
@@ -544,6 +591,19 @@ static void apply_cache(struct walk *walk, struct state *state, const struct rul
     }
 }
 
+static void check_policies(struct walk *walk, struct state *state, const struct rule *rule)
+{
+    json_t *fields = json_copy(state->policies);
+    if (walk->host != NULL && !hap_is_http(walk->entry->frontend)) {
+        put(fields, "tls", json_pack("{ss}", "termination", "Passthrough"));
+    }
+    const char *fault = hap_fault(walk->config, walk->host != NULL ? "Route" : "TcpRoute", fields);
+    if (fault != NULL) {
+        state->policies = NULL;
+        close_rule(walk, state, rule, fault);
+    }
+}
+
 /* Applies a rule whose decidable tests hold, or fails closed if it has an unknown one. */
 static void apply(struct walk *walk, struct state *state, const struct rule *rule)
 {
@@ -560,8 +620,9 @@ static void apply(struct walk *walk, struct state *state, const struct rule *rul
         } else if (test->subject == POLICY) {
             unknown = policy != NULL ? test->value : unknown;
             policy = test;
-        } else if (test->subject == DOWN && rule->action == USE_BACKEND && down == NULL &&
-                   state->standby == NULL && hap_is_http(walk->entry->frontend)) {
+        } else if ((test->subject == DOWN || test->subject == CHANCE) &&
+                   rule->action == USE_BACKEND && down == NULL && state->standby == NULL &&
+                   hap_is_http(walk->entry->frontend)) {
             down = test;
         } else if (hap_decide(walk, state, test) == UNSUPPORTED) {
             unknown = describe(walk, test);
@@ -576,6 +637,7 @@ static void apply(struct walk *walk, struct state *state, const struct rule *rul
         if (!has_source &&
             hap_apply_policy(config, &state->policies, rule, policy, state->exempt)) {
             state->auth = is_auth && state->auth == NULL ? rule->line : state->auth;
+            check_policies(walk, state, rule);
             return;
         }
         unknown = hap_printf(config, "%s in this form", policy->value);

@@ -39,8 +39,7 @@ static enum phase phase_of(const struct line *line)
     return phase;
 }
 
-/* The position of the word that names a line's action. */
-static size_t verb_position(const struct line *line)
+size_t hap_verb_position(const struct line *line)
 {
     return same(word(line, 0), "tcp-request") ? 2 : after(word(line, 0), "http-") != NULL;
 }
@@ -48,7 +47,7 @@ static size_t verb_position(const struct line *line)
 /* The position of "if" or "unless", or the number of words. A header can have such a value. */
 static size_t condition_position(const struct line *line)
 {
-    size_t at = verb_position(line);
+    size_t at = hap_verb_position(line);
     size_t from = among(word(line, at), "set-header add-header") ? at + 3 : at + 1;
     return hap_position(line, MIN(from, line->words.count), "if unless");
 }
@@ -56,7 +55,7 @@ static size_t condition_position(const struct line *line)
 static const char *read_refusal(struct config *config, const struct section *section,
                                 struct rule *rule, const struct line *line, size_t end)
 {
-    size_t at = verb_position(line);
+    size_t at = hap_verb_position(line);
     const char *verb = word(line, at);
     rule->action = DENY;
     if (same(verb, "tarpit")) {
@@ -90,11 +89,24 @@ static const char *read_monitor(struct config *config, struct rule *rule, size_t
     return end == 2 && rule->line->words.count == 2 && *target == '/' ? NULL : "it needs one path";
 }
 
+static const char *read_timeout(struct config *config, const struct section *section,
+                                struct rule *rule, const struct line *line, size_t end)
+{
+    if (end != 4 || same(word(section->head, 0), "frontend") ||
+        !among(word(line, 2), "server tunnel") || !hap_is_duration(word(line, 3))) {
+        return "only a backend can set the server or tunnel timeout, to a fixed time";
+    }
+    rule->action = SET_TIMEOUT;
+    rule->value = hap_keep(
+        config, json_pack("{so}", word(line, 2), hap_duration(config, line, word(line, 3))));
+    return NULL;
+}
+
 /* Sets the rule's action. Returns why it is not supported, or NULL. */
 static const char *read_action(struct config *config, const struct section *section,
                                struct rule *rule, const struct line *line, size_t end)
 {
-    size_t at = verb_position(line);
+    size_t at = hap_verb_position(line);
     const char *verb = word(line, at);
     bool request = same(word(line, 0), "http-request");
     if (among(verb, rule->phase <= CONTENT ? "accept" : "allow")) {
@@ -120,6 +132,9 @@ static const char *read_action(struct config *config, const struct section *sect
         rule->action = ANSWER;
         rule->value = hap_keep(config, hap_respond(403));
         return NULL;
+    }
+    if (same(verb, "set-timeout") && request) {
+        return read_timeout(config, section, rule, line, end);
     }
     if (same(verb, "monitor-uri")) {
         return read_monitor(config, rule, end);
@@ -190,7 +205,7 @@ static void compile_action(struct config *config, struct section *section, struc
     const char *cause = line->variable ? "it uses an unset environment variable"
                         : sets_source  ? hap_read_source(config, &rule, line, end, &own)
                                        : read_action(config, section, &rule, line, end);
-    size_t at = verb_position(rule.line);
+    size_t at = hap_verb_position(rule.line);
     (void)hap_take_all(rule.line); /* each action refuses the words that it does not know */
     if (cause != NULL) {
         bool skip = among(word(rule.line, at), "allow accept");
@@ -231,7 +246,7 @@ static bool compile_deletions(struct config *config, struct section *section, st
 static void compile_line(struct config *config, struct section *section, struct rule rule)
 {
     struct line *line = rule.line;
-    const char *verb = word(line, verb_position(line));
+    const char *verb = word(line, hap_verb_position(line));
     if (!hap_applies_http(section) && rule.phase > CONTENT && rule.phase != BLOCK &&
         rule.phase < SWITCH) {
         NOTE(config, hap_take_all(line), "%s has no effect in mode tcp", word(line, 0));
@@ -258,8 +273,8 @@ static void compile_line(struct config *config, struct section *section, struct 
         if (after(verb, "track-sc") == NULL && !same(verb, "disable-l7-retry")) {
             REPORT(config, hap_take_all(line), IMPORT_TUNING, "%s is left out", verb);
         } else if (*verb == 't') {
-            (void)hap_take(line, verb_position(line) + 1);
-            (void)hap_take_option(line, verb_position(line) + 2, "table");
+            (void)hap_take(line, hap_verb_position(line) + 1);
+            (void)hap_take_option(line, hap_verb_position(line) + 2, "table");
         }
         for (size_t at = condition_position(line); at < line->words.count; at++) {
             (void)hap_take(line, at);
@@ -267,7 +282,7 @@ static void compile_line(struct config *config, struct section *section, struct 
         return;
     }
     if (after(verb, "req") != NULL || after(verb, "rsp") != NULL) {
-        struct line *modern = verb_position(line) == 0 ? hap_modernize(config, line) : NULL;
+        struct line *modern = hap_verb_position(line) == 0 ? hap_modernize(config, line) : NULL;
         line = modern != NULL ? modern : line;
     }
     size_t end = condition_position(line);

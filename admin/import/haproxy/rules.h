@@ -11,6 +11,9 @@
 
 #include "admin/import/haproxy/config.h"
 
+/* rules.c: the position of the word that names a line's action. */
+size_t hap_verb_position(const struct line *line);
+
 /* samples.c */
 
 /* A fetch or converter. A sample expression is a list of calls that starts with the fetch. */
@@ -121,7 +124,11 @@ void hap_absorb_response_tests(struct config *config, struct rule *rule);
 /* header_patterns.c: the names and patterns of `del-header NAME -m METHOD`; NULL if unsupported. */
 struct list *hap_header_patterns(struct config *config, const struct line *line);
 
-/* responses.c: the errorPages entry for the rule's response, or NULL if its body is not fixed. */
+/* responses.c */
+/* Reads an error file, which is a whole HTTP response. Returns false if it has no status line. */
+bool hap_parse_response(struct config *config, json_t *spec, const struct line *line,
+                        const char *text);
+/* The errorPages entry for the rule's response, or NULL if its body is not fixed. */
 json_t *hap_page_of(struct config *config, const struct rule *rule);
 
 /* rewrites.c */
@@ -198,6 +205,7 @@ void hap_put_cache(const struct view *view, json_t *spec);
 /* Sets a route's conditions. Returns the replacement that yields the rewritten path, or NULL. */
 const char *hap_put_match(const struct view *view, json_t *spec, struct test *const *tests,
                           size_t count, bool rewrites);
+json_t *hap_header_value(const char *text); /* without the blanks that a recipient ignores */
 /* Adds the edits, or only those of a local response. Reports one that fails, and returns false. */
 bool hap_put_effects(const struct view *view, json_t *spec, bool local);
 

@@ -3,6 +3,8 @@
  */
 #include "admin/import/haproxy/backend.h"
 
+#include "node/base/socket_path.h"
+
 #include <stdlib.h>
 
 /* The options of HAProxy 1.5 to 3.2. Those that are translated may still be refused by value. */
@@ -127,10 +129,6 @@ static void validate_options(struct config *config, struct server *server)
          at = json_object_iter_next(options, at)) {
         const char *name = json_object_iter_key(at);
         const char *value = text_of(json_object_iter_value(at));
-        if (!server_is(server, "ssl") && !server_is(server, "check-ssl") &&
-            after(name, "force-") != NULL) {
-            continue; /* ssl-default-server-options also gives it to servers without TLS */
-        }
         if (same(name, "error")) {
             hap_refuse_server(config, server, value);
         } else if (among(name, REFUSED_VALUES) ||
@@ -146,10 +144,32 @@ static void validate_options(struct config *config, struct server *server)
 
 /* ---- addresses ---- */
 
+const char *hap_socket_path(struct config *config, const char *address)
+{
+    const char *path = *address == '/' ? address : after(address, "unix@");
+    if (path == NULL || *config->chroot == '\0') {
+        return path;
+    }
+    const char *root = hap_between(config, config->chroot, "", "/");
+    return hap_printf(config, "%s/%s", root != NULL ? root : config->chroot, path + (*path == '/'));
+}
+
 /* Returns why the address is not supported, or NULL. `client_port` is 0 if it is not known. */
 static const char *read_address(struct config *config, struct server *server, const char *address,
                                 long client_port)
 {
+    const char *socket = strchr(address, '$') == NULL ? hap_socket_path(config, address) : NULL;
+    if (socket != NULL && *socket != '/') {
+        return "is relative to HAProxy's working directory";
+    }
+    if (socket != NULL) {
+        server->host = hap_printf(config, SOCKET_SCHEME "%s", socket);
+        REPORT(
+            config, server->line, IMPORT_SETTINGS,
+            "required setting: on each node that has this socket, add %.*s to node.socketFolders",
+            (int)MAX(strrchr(socket, '/') - socket, 1L), socket);
+        return NULL;
+    }
     const char *sign = strchr(address, '@');
     if (sign != NULL && among(hap_between(config, address, "", sign), "ipv4 ipv6 tcp tcp4 tcp6")) {
         address = sign + 1;
@@ -361,5 +381,11 @@ json_t *hap_server_transport(struct config *config, const struct section *backen
     }
     put_proxy_protocol(config, spec, server);
     put_protocol(config, spec, backend, server);
+    const char *fault =
+        has_member(spec, "tls") ? hap_fault(config, "Backend", json_incref(spec)) : NULL;
+    if (fault != NULL) {
+        hap_refuse_server(config, server, fault);
+        put(spec, "tls", json_pack("{ss}", "verify", "CaOnly"));
+    }
     return spec;
 }

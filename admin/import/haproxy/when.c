@@ -14,7 +14,7 @@ static bool is_plain_edit(const struct rule *rule)
 {
     const char *action = text_at(rule->value, "action");
     return (rule->action == EDIT_REQUEST || rule->action == EDIT_RESPONSE) && *action != '\0' &&
-           rule->pattern == NULL && !(rule->has_alternatives && same(action, "Add")) &&
+           rule->pattern == NULL && !(rule->has_alternatives && among(action, "Add Replace")) &&
            !hap_edits(rule, "host") && !hap_edits(rule, "upgrade") &&
            strcasecmp(rule->name, "location") != 0;
 }

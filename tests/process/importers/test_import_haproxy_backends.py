@@ -351,7 +351,7 @@ def test_ports_follow_the_bind_line():
     ("option httpchk\n http-check send body x\n http-check expect string y", "only a status"),
     ("option httpchk\n http-check expect hdr name X value y", "only status"),
     ("option httpchk\n http-check disable-on-404\n default-server on-marked-down shutdown-sessions", "drain"),
-    ("balance uri depth 1", "depth"),
+    ("balance url_param a check_post", "check_post"),
     ("balance rdp-cookie", "algorithm"),
     ("cookie ID rewrite\n default-server cookie x", "rewrite"),
     ("cookie ID insert domain .a.test\n default-server cookie x", "domain"),

@@ -17,6 +17,7 @@ import ssl
 
 import pytest
 
+from support.cluster import skeinctl
 from support.haproxy_grammar import BACKEND_COUNT, ROLES, Configuration
 from support.import_site import NAMED, ImportSite
 from support.ports import free_port
@@ -174,6 +175,7 @@ class Comparison:
         written = [(80, 443)[bind.tls] if bind.main else port for bind, port in zip(config.binds, ours.ports)]
         result = site.run_import(self.fill(config.text(), written), "-o", "json")
         assert result.returncode in (0, 1), result.stderr
+        assert "is left out: spec" not in result.stderr, result.stderr
         text = (f"global\n stats socket ipv4@127.0.0.1:{stats_port}\n max-spread-checks 1ms\n"
                 + self.fill(config.text(installed_version=True), real.ports))
         check = site.proxy.check(site.write(site.proxy.respell(text), "haproxy.cfg"))
@@ -273,3 +275,21 @@ def test_an_import_behaves_as_haproxy_does_or_says_so(comparison, show):
     if len(SEEDS) >= 20:
         assert results["exit 0"] >= len(SEEDS) * 0.4 and results["exit 1"] and results["invalid"], results
         assert comparison.outcomes.keys() >= {*ROLES, "closed", 200, 503}, comparison.outcomes
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_accepting_differences_changes_no_object(seed, tmp_path):
+    config = Configuration(seed)
+    for name, text in config.files().items():
+        (tmp_path / name).write_text(text)
+    text = re.sub(r"@port(\d)", r"800\1", config.text() + "listen slow\n mode http\n bind :8100\n http-request tarpit\n")
+    (tmp_path / "haproxy.cfg").write_text(re.sub(r"@e(\w+)", lambda match: str(int(match[1], 36) % 60000 + 1), text))
+    command = ("import", "-f", str(tmp_path / "haproxy.cfg"), "-o", "json", *(NAMED if seed % 2 else ()))
+    strict = skeinctl(*command, "--strict")
+    kinds = set(re.findall(r": error: .* \[([a-z-]+)\]$", strict.stderr, re.MULTILINE))
+    accepted = skeinctl(*command, "--accept", ",".join(kinds | {"access"}))
+    assert strict.returncode == 1 and not re.search(r": error: .*\]$", accepted.stderr, re.MULTILINE)
+    assert "is left out: spec" not in strict.stderr
+    objects = [[(item["kind"], item["metadata"]["name"], item["spec"]) for item in json.loads(result.stdout or "[]")]
+               for result in (strict, accepted)]
+    assert objects[0] == objects[1]

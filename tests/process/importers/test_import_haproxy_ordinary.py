@@ -152,8 +152,9 @@ def test_the_same_ciphers_are_accepted(site):
     ("server t a.test:1 resolvers r\nresolvers r\n nameserver n dns.test:53", "an IP address"),
     ("server t a.test:1\n server u b.test:1 resolvers r\nresolvers r\n nameserver n 192.0.2.9:53", "differ"),
     ("mode tcp\n use_backend web if { path /a }", "use mode http"),
-    ("timeout http-request 30s", "clientHeader"),
-    ("timeout http-keep-alive 10m", "keepAlive"),
+    ("bind quic4@:8443 ssl crt a.pem", "HTTP/3 is left out"),
+    ("server-template t 3 app.test:80", "more addresses than the slots 3"),
+    ("stick-table type ip size 1k\n stick on src", "move when a server returns"),
     ("maxconn 20", "maxconn of a server"),
     ("http-response set-header Strict-Transport-Security max-age=60", "is not sent"),
     ("bind :8443 ssl crt a.pem ciphers NONE", "selects no cipher"),
@@ -165,3 +166,5 @@ def test_a_visible_difference_is_an_error_with_strict(lines, cause):
     assert translate(text).returncode == 0
     result = translate(text, "--strict")
     assert result.returncode == 1 and any(" error: " in line and cause in line for line in result.stderr.splitlines())
+    accepted = translate(text, "--accept", result.stderr.rpartition("--accept ")[2].strip())
+    assert accepted.returncode == 0, accepted.stderr
