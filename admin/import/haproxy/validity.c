@@ -57,8 +57,9 @@ json_t *hap_clamped(struct config *config, const struct line *line, enum import_
                     const char *what, long ms, long low, long high)
 {
     long kept = MIN(MAX(ms, low), high);
+    json_t *time = hap_time(kept);
     if (kept != ms) {
-        REPORT(config, line, kind, "%s becomes %ldms", what, kept);
+        REPORT(config, line, kind, "%s becomes %s", what, text_of(time));
     }
-    return hap_time(kept);
+    return time;
 }

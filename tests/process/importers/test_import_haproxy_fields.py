@@ -145,7 +145,8 @@ def test_each_family_reaches_its_own_frontend(site, main, second):
     result = site.run_import(bound(text, [80 if main else ours[0], ours[1]]), *STRICT, "-o", "json")
     assert result.returncode == 0 and ("must have no IPv6 address" in result.stderr) == main
     ours[0] = site.ports[0] if main else ours[0]
-    with site.real(bound(text, real), real[:1]), site.applied(result.stdout.replace('"port": 80,', f'"port": {ours[0]},')):
+    objects = result.stdout.replace('"port": 80,', f'"port": {ours[0]},')
+    with site.real(bound(text, real), real[:1]), site.applied(objects):
         wait_for([("::1", port) for port in ours] + ours[:1])
         for ports in real, ours:
             assert [site.attempt(port, address=address, source=address)[1] for port in ports
@@ -155,7 +156,8 @@ def test_each_family_reaches_its_own_frontend(site, main, second):
 def test_servers_on_unix_sockets(site):
     ready, folder = free_port(), site.sockets
     behind = (f"{HEAD}listen a\n bind {folder}/a.sock\n bind {folder}/h2.sock proto h2\n server s @a\n"
-              f"listen b\n bind {folder}/b.sock accept-proxy\n bind 127.0.0.1:{ready}\n option forwardfor\n server s @b\n")
+              f"listen b\n bind {folder}/b.sock accept-proxy\n bind 127.0.0.1:{ready}\n"
+              " option forwardfor\n server s @b\n")
     servers = [f"server s {folder}/a.sock", f"server s unix@{folder}/h2.sock proto h2",
                f"mode tcp\n server s unix@{folder}/b.sock send-proxy",
                f"option httpchk GET /\n server s {folder}/a.sock check\n server t @c backup"]

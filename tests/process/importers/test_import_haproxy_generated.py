@@ -282,7 +282,7 @@ def test_accepting_differences_changes_no_object(seed, tmp_path):
     config = Configuration(seed)
     for name, text in config.files().items():
         (tmp_path / name).write_text(text)
-    text = re.sub(r"@port(\d)", r"800\1", config.text() + "listen slow\n mode http\n bind :8100\n http-request tarpit\n")
+    text = re.sub(r"@port(\d)", r"800\1", config.text()) + "listen l\n mode http\n bind :81\n http-request tarpit\n"
     (tmp_path / "haproxy.cfg").write_text(re.sub(r"@e(\w+)", lambda match: str(int(match[1], 36) % 60000 + 1), text))
     command = ("import", "-f", str(tmp_path / "haproxy.cfg"), "-o", "json", *(NAMED if seed % 2 else ()))
     strict = skeinctl(*command, "--strict")

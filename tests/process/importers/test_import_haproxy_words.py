@@ -50,7 +50,8 @@ def run(folder, cases, options=("--strict",), head=""):
     result = skeinctl("import", "-f", str(folder / "haproxy.cfg"), "-o", "json", *options)
     assert result.returncode in (0, 1) and result.stdout, result.stderr
     objects = [json.dumps([item["spec"], item["metadata"].get("annotations", {}).get("skein.dev/needs-settings"),
-                           item["metadata"]["name"] * (item["kind"] == "Backend")]) for item in json.loads(result.stdout)]
+                           item["metadata"]["name"] * (item["kind"] == "Backend")])
+               for item in json.loads(result.stdout)]
     messages = [(int(line), text) for line, text in re.findall(r"^\S+:(\d+): (.*)", result.stderr, re.MULTILINE)
                 if "private key" not in text]  # only the first use of a certificate has that note
     outcomes = []
@@ -157,7 +158,8 @@ WORDS = {
     "http-request auth unless { http_auth(u~) }\n\nuserlist u~\nuser a {}": "insecure-password b|insecure-password c",
     "http-request cache-use c~\nhttp-response cache-store c~\n\ncache c~\ntotal-max-size 4\n{}":
         "max-age 5|max-age 6|max-object-size 5|process-vary on",
-    "server a app.test:80 resolvers r~\n\nresolvers r~\nnameserver n 192.0.2.9:53 {}": "|\nhold nx 1m|\ntimeout resolve 5s",
+    "server a app.test:80 resolvers r~\n\nresolvers r~\nnameserver n 192.0.2.9:53 {}":
+        "|\nhold nx 1m|\ntimeout resolve 5s",
 }
 GLOBAL_WORDS = {
     "ssl-default-server-options {}": "ssl-min-ver TLSv1.2|ssl-min-ver TLSv1.3|ssl-min-ver TLSv1.2 no-tls-tickets|"
