@@ -38,6 +38,13 @@ enum state {
     STATE_CLOSING,
 };
 
+/* A connect to a Unix socket, which no event completes. Its timer holds the stream. */
+struct socket_dial {
+    uv_timer_t timer;
+    struct stream *stream;
+    struct endpoint_addr to; /* a copy */
+};
+
 struct stream {
     union {
         uv_handle_t handle;
@@ -65,7 +72,8 @@ struct stream {
     struct buf pending;
     const struct stream_ops *ops;
     void *owner;
-    struct addr to; /* whom stream_connect called */
+    struct addr to;           /* whom stream_connect called */
+    struct socket_dial *dial; /* NULL unless it is connecting to a Unix socket */
     void (*on_gone)(void *arg);
     void *gone_arg;
 
@@ -122,6 +130,22 @@ static void on_handle_closed(uv_handle_t *handle)
     stream_release(handle->data);
 }
 
+static void on_dial_closed(uv_handle_t *handle)
+{
+    struct socket_dial *dial = handle->data;
+    stream_release(dial->stream);
+    endpoint_addr_deinit(&dial->to);
+    mem_free(dial);
+}
+
+static void end_dial(struct stream *stream)
+{
+    if (stream->dial != NULL) {
+        uv_close((uv_handle_t *)&stream->dial->timer, on_dial_closed);
+        stream->dial = NULL;
+    }
+}
+
 void stream_close(struct stream *stream, enum stream_reason reason, const char *text)
 {
     if (stream->state == STATE_CLOSING) {
@@ -132,6 +156,7 @@ void stream_close(struct stream *stream, enum stream_reason reason, const char *
     (void)snprintf(stream->text, sizeof(stream->text), "%s",
                    text != NULL ? text : stream_reason_text(reason)); /* cut text is still text */
     uv_close(&stream->io.handle, on_handle_closed);
+    end_dial(stream);
     if (stream->has_timer) {
         uv_close((uv_handle_t *)&stream->timer, on_handle_closed);
     }
@@ -446,20 +471,6 @@ struct stream *stream_connect(uv_loop_t *loop, const struct addr *to, const stru
     return stream;
 }
 
-/* A connect to a Unix socket, which no event completes. It holds its stream. */
-struct socket_dial {
-    uv_timer_t timer;
-    struct stream *stream;
-    struct endpoint_addr to; /* a copy */
-};
-
-static void on_dial_closed(uv_handle_t *handle)
-{
-    struct socket_dial *dial = handle->data;
-    endpoint_addr_deinit(&dial->to);
-    mem_free(dial);
-}
-
 /* Returns 0 or an errno. */
 static int dial_once(const struct socket_dial *dial)
 {
@@ -481,17 +492,19 @@ static void on_dial(uv_timer_t *timer)
 {
     struct socket_dial *dial = timer->data;
     struct stream *stream = dial->stream;
-    int error = stream->state == STATE_CLOSING ? 0 : dial_once(dial);
+    int error = dial_once(dial);
     if (error == EAGAIN) {
         return;
     }
-    uv_close((uv_handle_t *)timer, on_dial_closed);
+    end_dial(stream);
     if (error != 0) {
         stream->error = -error;
         stream_close(stream, error == ECONNREFUSED ? STREAM_REFUSED : STREAM_CONNECT,
                      socket_endpoint_error_text(error));
+        return;
     }
-    on_connected(&stream->connect, 0); /* it only releases a stream that is closing */
+    stream->holds++; /* which on_connected releases */
+    on_connected(&stream->connect, 0);
 }
 
 struct stream *stream_connect_endpoint(uv_loop_t *loop, const struct endpoint_addr *to,
@@ -508,7 +521,7 @@ struct stream *stream_connect_endpoint(uv_loop_t *loop, const struct endpoint_ad
     struct socket_dial *dial = mem_new(sizeof(*dial));
     *dial = (struct socket_dial){.stream = stream, .to = endpoint_addr_copy(to)};
     (void)uv_timer_init(loop, &dial->timer); /* neither call can fail */
-    dial->timer.data = dial;
+    dial->timer.data = stream->dial = dial;
     (void)uv_timer_start(&dial->timer, on_dial, 0, REPEAT_MS);
     return stream;
 }

@@ -50,6 +50,16 @@ static void make_prober(struct reconnects *reconnects)
     reconnects->prober = prober_new(reconnects->loop, &ops);
 }
 
+static void remove_item(struct reconnects *reconnects, struct reconnect *item)
+{
+    ASSERT(reconnects->items != NULL);
+    HASH_DEL(reconnects->items, item);
+    prober_remove(reconnects->prober, item->target);
+    tenant_tally_remove(&reconnects->counts, tenant_of(item->key));
+    endpoint_addr_deinit(&item->addr);
+    mem_free(item);
+}
+
 void reconnects_want(struct reconnects *reconnects, const char *backend,
                      const struct endpoint_addr *addr, uint64_t until_ms)
 {
@@ -59,6 +69,10 @@ void reconnects_want(struct reconnects *reconnects, const char *backend,
     uint64_t tenant = tenant_of(backend);
     struct reconnect *item = NULL;
     HASH_FIND(hh, reconnects->items, key, (unsigned)len, item);
+    if (item != NULL && addr->socket != NULL && strcmp(addr->grant, item->addr.grant) != 0) {
+        remove_item(reconnects, item);
+        item = NULL;
+    }
     if (item == NULL) {
         if (!tenant_has_room(tenant_tally_count(reconnects->counts, tenant), 1,
                              RECONNECTS_MAX - HASH_COUNT(reconnects->items))) {
@@ -76,16 +90,6 @@ void reconnects_want(struct reconnects *reconnects, const char *backend,
         HASH_ADD_KEYPTR(hh, reconnects->items, item->key, (unsigned)len, item);
     }
     item->until_ms = until_ms;
-}
-
-static void remove_item(struct reconnects *reconnects, struct reconnect *item)
-{
-    ASSERT(reconnects->items != NULL);
-    HASH_DEL(reconnects->items, item);
-    prober_remove(reconnects->prober, item->target);
-    tenant_tally_remove(&reconnects->counts, tenant_of(item->key));
-    endpoint_addr_deinit(&item->addr);
-    mem_free(item);
 }
 
 void reconnects_tick(struct reconnects *reconnects, uint64_t now_ms)

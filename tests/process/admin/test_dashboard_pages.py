@@ -180,6 +180,24 @@ def test_lists_are_filtered_sorted_and_searched_by_the_node(cluster, page):
     page.wait_text("#objects", "use Backend many/pool", "1\u201325 of 120")
 
 
+def test_a_unix_socket_is_found_and_drained(cluster, page):
+    address = "unix:/run/App/web.sock"
+    apply(cluster, backend("app", address, cluster.web.address, namespace="sockets"),
+          route("app", "socket.test", "app", namespace="sockets"))
+    page.open(cluster[0].url)
+    page.click("#page-routes")
+    page.type("#search input", address)
+    page.wait_text("#objects", f"{address} is an endpoint of Backend sockets/app")
+    page.click(".findings a")
+    page.wait_text("#targets", address)
+    page.click("#targets .drain")
+    page.click("#ask-yes")
+    until(lambda: cluster[0].api.get("endpoints", f"app/{address}", "sockets")["status"].get("drained"), "the drain")
+    cluster[0].api.delete("endpointdrains", f"app/{address}", "sockets")
+    cluster[0].api.delete("routes", "app", "sockets")
+    cluster[0].api.delete("backends", "app", "sockets")
+
+
 def test_a_udp_route_has_a_list_and_a_page(cluster, page):
     port = free_port()
     apply(cluster, backend("dns", f"127.0.0.1:{free_port()}", namespace="udp", protocol="Udp"),

@@ -18,12 +18,14 @@ from pathlib import Path
 
 import pytest
 
-from support import client, grpc_peers, x509
-from support.api import backend, documents, route, tcp_route
-from support.cluster import run_skeind
+from support import client, grpc_peers, releases, x509
+from support.api import apply, backend, documents, route, tcp_route
+from support.cluster import Cluster, run_skeind
+from support.confinement import NOBODY, give_away, wrap
 from support.ports import free_port
 from support.site import LONG_TIMEOUTS, Site
 from support.tenants import tenant_headers
+from support.upgrade import Generations, start_installed
 from support.wait import SLOW, until
 
 CHECK = {"type": "Http", "interval": "100ms", "timeout": "30s", "rise": 1, "fall": 1}
@@ -171,6 +173,12 @@ def test_a_full_listen_queue_waits_for_the_connect_timeout(site, own):
     listener.settimeout(20 * SLOW)
     first.connect(str(path))
     host = site.serve("full", path, fields={"timeouts": {"connect": "200ms"}})
+    h2_host = site.serve("full2", path, protocol="Http2", fields={"timeouts": {"connect": "200ms"}},
+                         healthCheck={**CHECK, "type": "Tcp", "timeout": "100ms"})
+    until(lambda: "connect timed out" in site.api.get("endpoints", f"full2/unix:{path}")["status"].get("message", ""),
+          "a probe waits too")
+    assert site.owner.get(h2_host).status == 504
+    site.api.delete("routes", "full2")
     site.apply(tcp_route("full", port, "full"), tcp_route("brief", brief := free_port(), "full",
                                                           timeouts={"connect": "200ms"}))
     waiting = own(connect(site.owner, port))
@@ -328,6 +336,8 @@ def test_a_tenant_needs_a_grant(site, own):
     site.wait_warning("app", "an admin must grant it in endpointPolicy.sockets", "shop")
     grant("shop")
     assert site.owner.get("shop.test").text == "web"
+    assert "traffic" in site.api.apply(documents({"kind": "Namespace", "metadata": {"name": "shop"}}),
+                                       "?dryRun&strict", expect=409).text
     grant("sho", "shop/link")  # the keep-alive connection ends with its grant
     assert site.owner.get("shop.test").status in (502, 503)
     for granted in ("shop/link", "shop"):
@@ -344,6 +354,7 @@ def test_a_tenant_needs_a_grant(site, own):
 
 def test_commands_take_the_address(site, own, tmp_path):
     old, new = (f"unix:{own(Server(site.here / name)).server_address}" for name in ("Old", "New"))
+    longest = "unix:" + own(Server(f"{site.here}/Old".ljust(107, "x"))).server_address
 
     def ctl(*words):
         result = site.owner.ctl(*words)
@@ -364,9 +375,12 @@ def test_commands_take_the_address(site, own, tmp_path):
     assert site.owner.get(host).text == "Old"
     ctl("deploy", "cli", new)
     assert site.owner.get(host).text == "New"
-    ctl("endpoint", "add", "cli", old)
+    ctl("endpoint", "add", "cli", longest)
     ctl("endpoint", "remove", "cli", new)
-    assert site.owner.get(host).text == "Old"
+    assert site.owner.get(host).text == os.path.basename(longest)
+    assert f'endpoint="{longest}"' in site.api.call("GET", "/metrics").text
+    until(lambda: any(row["endpoint"] == longest and row["requests"] for row in site.api.call(
+        "GET", "/v1/traffic?backend=default/cli", expect=200).json()["endpoints"]), "its traffic is counted")
 
 
 @pytest.mark.parametrize("spec", [{"protocol": "Udp"}, {"clientPorts": {"first": 1, "last": 2}},
@@ -383,3 +397,68 @@ def test_what_cannot_work_is_refused(site, spec):
 def test_the_setting_takes_absolute_paths():
     result = run_skeind("--dev", "--check", "--node.socketFolders", "run/app")
     assert result.returncode != 0 and 'node.socketFolders: "run/app" is not an absolute path' in result.stderr
+
+
+@pytest.fixture
+def folder():
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        os.chmod(name, 0o755)
+        yield Path(name)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to start a node as another user")
+def test_an_unprivileged_node_gets_permission_through_its_group(folder):
+    cluster = Cluster(folder / "cluster", 1, workers=1)
+    node = cluster[0]
+    give_away(cluster.folder)
+    node.program = shutil.copy(node.program, folder)  # the build folder may be private
+    wrap(node, "setpriv", "--reuid", NOBODY, "--regid", NOBODY, "--groups", 4242)
+    with contextlib.closing(Server(folder / "web")), contextlib.ExitStack() as stack:
+        stack.callback(cluster.stop)
+        os.chmod(folder / "web", 0o660)
+        node.start(extra=["--node.socketFolders", str(folder), "--confinement.landlock", "true"]).wait_ready()
+        apply(node, backend("web", f"unix:{folder}/web"), route("web", "web.test", "web"))
+        assert node.get("web.test").status in (502, 503)
+        until(lambda: "permission denied" in node.ctl("describe", "backend", "web").stdout, "the cause is shown")
+        os.chown(folder / "web", 0, 4242)
+        until(lambda: node.get("web.test").text == "web", "it serves")
+
+
+def test_an_upgrade_keeps_the_verdicts(make_cluster, folder):
+    """The endpoint that is down accepts connections and never responds, so a new probe would take 30 s."""
+    node = make_cluster(1, workers=1)[0]
+    start_installed(node, extra=["--node.socketFolders", str(folder)])
+    with contextlib.closing(Generations(node.data)) as processes, contextlib.closing(Server(folder / "good")), \
+            socket.socket(socket.AF_UNIX) as silent:
+        apply(node, backend("web", f"unix:{folder}/good", f"unix:{folder}/bad", balance="RoundRobin",
+                            healthCheck=CHECK), route("web", "web.test", "web"))
+        until(lambda: node.api.get("backends", "web")["status"]["down"] == 1, "the missing socket is down")
+        silent.bind(str(folder / "bad"))
+        silent.listen(100)
+        processes.upgrade()
+        assert processes[0].exits()
+        assert {node.get("web.test").text for _ in range(4)} == {"good"}
+
+
+@pytest.mark.old_release
+def test_an_older_member_uses_the_other_endpoints(make_cluster, make_origin, folder):
+    new, old = make_cluster(2, workers=1)
+    new.start(extra=["--node.socketFolders", str(folder)]).wait_ready()
+    address, tcp = f"unix:{folder}/socket", make_origin("tcp").address
+    with contextlib.closing(Server(folder / "socket")):
+        apply(new, backend("web", address, tcp, balance="RoundRobin"), route("web", "web.test", "web"))
+        new.api.put("namespaces", "default", {"endpointPolicy": {"sockets": [str(folder)]}})
+        old.program = releases.skeind_of(releases.FIFTH)
+        old.start([new.gossip_address]).wait_ready()
+        until(lambda: old.get("web.test").status == 200, "the older node serves")
+        bodies = [old.get("web.test") for _ in range(6)]
+        assert all(response.status == 200 and response.text != "socket" for response in bodies)
+        assert "socket" in {new.get("web.test").text for _ in range(4)}
+        until(lambda: "requires Skein 0.6.0" in new.api.apply(documents(backend("more", address)), "?dryRun",
+                                                              expect=None).text, "the refusal")
+        assert address in old.api.call("GET", "/v1/endpoints", expect=200).text
+        old.api.put("backends", "web", {"balance": "LeastConn"})
+        old.stop()
+        old.start([new.gossip_address]).wait_ready()
+        assert old.get("web.test").status == 200
+        assert new.api.get("endpoints", f"web/{address}")["spec"]["address"] == address
