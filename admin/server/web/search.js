@@ -1,7 +1,7 @@
 // What a search text means besides part of a name: a pasted URL, or the address of an endpoint.
 import { call, query, user } from "./api.js";
 import { h } from "./dom.js";
-import { idOf, objectLink } from "./kinds.js";
+import { objectLink } from "./kinds.js";
 import { link, place } from "./place.js";
 
 /**

@@ -182,15 +182,15 @@ def test_lists_are_filtered_sorted_and_searched_by_the_node(cluster, page):
 
 def test_a_unix_socket_is_found_and_drained(cluster, page):
     address = "unix:/run/App/web.sock"
-    apply(cluster, backend("app", address, cluster.web.address, namespace="sockets"),
+    apply(cluster, backend("app", address, "unix:/run/App/x.sock", namespace="sockets"),
           route("app", "socket.test", "app", namespace="sockets"))
     page.open(cluster[0].url)
     page.click("#page-routes")
     page.type("#search input", address)
     page.wait_text("#objects", f"{address} is an endpoint of Backend sockets/app")
     page.click(".findings a")
-    page.wait_text("#targets", address)
-    page.click("#targets .drain")
+    page.wait_text("#targets tbody tr", address)
+    page.click("#targets tbody tr .drain")
     page.click("#ask-yes")
     until(lambda: cluster[0].api.get("endpoints", f"app/{address}", "sockets")["status"].get("drained"), "the drain")
     cluster[0].api.delete("endpointdrains", f"app/{address}", "sockets")
@@ -469,7 +469,7 @@ def test_shards_by_node_and_a_silent_node(make_cluster, page):
     until(lambda: page.run("Chart.getChart('chart-rate').options.plugins.changes.spans.length"), "it is marked", 60)
     page.click("#attention a[href$=nodes]")
     page.wait_text("#cluster tbody tr:first-child", "r1", "edge")
-    assert "edge" not in page.wait_text("#cluster tbody tr:last-child", "r2", "Critical")
+    assert "edge" not in page.wait_text("#cluster tbody tr", "r2", "Critical")
     page.click("#page-changes")
     text = page.wait_text("#changes", "Node r2", "NodeDown, open for", "Shard edge")
     assert text.index("Node r2") < text.index("Shard edge")

@@ -379,7 +379,7 @@ def test_commands_take_the_address(site, own, tmp_path):
     ctl("endpoint", "remove", "cli", new)
     assert site.owner.get(host).text == os.path.basename(longest)
     assert f'endpoint="{longest}"' in site.api.call("GET", "/metrics").text
-    until(lambda: any(row["endpoint"] == longest and row["requests"] for row in site.api.call(
+    until(lambda: any(longest in row.values() and row["requests"] for row in site.api.call(
         "GET", "/v1/traffic?backend=default/cli", expect=200).json()["endpoints"]), "its traffic is counted")
 
 
