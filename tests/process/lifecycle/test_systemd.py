@@ -196,3 +196,19 @@ def test_pid_1_refuses_an_upgrade(systemd):
         kill -USR2 $(pgrep -P $!)
         until grep 'upgrade failed' /tmp/log; do sleep 0.05; done""")
     assert "PID 1" in output and systemd.api.is_ready()
+
+
+def test_a_unix_socket_in_the_runtime_folder_of_another_unit(systemd):
+    (systemd.units / "skeind.service.d/sockets.conf").write_text(
+        "[Service]\nEnvironment=SKEIN_NODE_SOCKET_FOLDERS=/run/app\n")
+    (systemd.units / "app.service").write_text(
+        "[Service]\nRuntimeDirectory=app\nGroup=skein\n"
+        "ExecStart=/usr/bin/gunicorn --bind unix:/run/app/web.sock --umask 007 wsgiref.simple_server:demo_app\n")
+    systemd.systemctl("daemon-reload")
+    systemd.systemctl("start", "skeind")
+    systemd.api.apply(documents(backend("app", "unix:/run/app/web.sock"), route("app", "app.test", "app")))
+    for _ in range(2):
+        systemd.systemctl("start", "app")
+        until(lambda: "Hello world" in client.get(80, "app.test").text, "the application responds")
+        systemd.systemctl("stop", "app")
+        assert client.get(80, "app.test").status in (502, 503)
