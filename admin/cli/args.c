@@ -156,7 +156,7 @@ static const struct option_row {
      "The ConfigMap of ingress-nginx that maps UDP ports to Services."},
     {OPTION_FILES_FROM, 0, "--files-from", "ADDRESS", AT(files_from),
      "The nginx that keeps serving files and FastCGI: `HOST:PORT`, `http://HOST:PORT`, "
-     "`https://HOST[:PORT]`, or `HOST` for the port on which the request arrived."},
+     "`https://HOST[:PORT]`, `unix:/PATH`, or `HOST` for the port on which the request arrived."},
     {OPTION_ALLOW_DIR, 0, "--allow-dir", "DIR", 0,
      "Also let an nginx.conf or haproxy.cfg read files below this folder. Repeatable."},
     {OPTION_DOCKER, 0, "--engine", "URL", AT(engine),

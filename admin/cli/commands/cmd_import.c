@@ -525,6 +525,10 @@ static int print_result(struct cli *cli, const struct import *import)
 static bool parse_files_from(const char *text, char host[ENDPOINT_ADDRESS_MAX],
                              struct nginx_remainder *ret_remainder)
 {
+    if (after(text, "unix:/") != NULL) { /* in plain HTTP, like port 80 */
+        *ret_remainder = (struct nginx_remainder){host, 80, false};
+        return backend_address_canonical(text, host, NULL) == RC_OK;
+    }
     const char *secure = after(text, "https://");
     const char *plain = after(text, "http://");
     const char *start = secure != NULL ? secure : plain != NULL ? plain : text;
@@ -606,8 +610,8 @@ int cmd_import(struct cli *cli)
     struct nginx_remainder remainder = {0};
     if (cli->args.files_from != NULL && !parse_files_from(cli->args.files_from, host, &remainder)) {
         return cli_fail(cli, CLI_USAGE,
-                        "--files-from: \"%s\" is not HOST, HOST:PORT, http://HOST:PORT or "
-                        "https://HOST:PORT",
+                        "--files-from: \"%s\" is not HOST, HOST:PORT, http://HOST:PORT, "
+                        "https://HOST:PORT or unix:/PATH",
                         cli->args.files_from);
     }
     const char *const references[][2] = {{"--waf-backend", cli->args.waf_backend},

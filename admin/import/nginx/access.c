@@ -21,7 +21,12 @@ static json_t *read_basic(struct walk *walk, const struct nginx_directive *at, c
     } else {
         NOTE(config, at, "the manifest contains password hashes");
     }
-    return json_pack("{ss ss sb}", "users", users, "realm", realm, "keepAuthorization", true);
+    char *shown = TEXT(config, "%s", realm);
+    for (char *byte = shown; (byte = strpbrk(byte, "\"\\\n")) != NULL;) {
+        *byte = '\'';
+        DIFFERS(config, IMPORT_HEADERS, at, "the realm has ' for each \", \\ and line break");
+    }
+    return json_pack("{ss ss sb}", "users", users, "realm", shown, "keepAuthorization", true);
 }
 
 /* Runs the subrequest. Returns false if its location admits the request without a service. */
@@ -136,16 +141,14 @@ static void read_rate(struct walk *walk, const struct nginx_directive *at,
                       const struct nginx_directive *zone, json_t *limit)
 {
     const char *rate = ngx_option(zone, "rate=");
-    const char *burst = ngx_option(at, "burst=");
     rate = rate != NULL ? rate : "1r/s";
     size_t digits = strspn(rate, "0123456789");
     long requests = draft_number(TEXT(walk->config, "%.*s", (int)digits, rate));
     long extra = ngx_limit_size(at);
     bool delays = ngx_option(at, "delay=") != NULL;
     long undelayed = delays ? draft_number(ngx_option(at, "delay=")) : 0;
-    size_t known = 2 + (size_t)(burst != NULL) + delays + ngx_has_word(at, 1, "nodelay");
-    if (requests < 1 || extra < 0 || undelayed < 0 || !among(rate + digits, " r/s r/m") ||
-        known != at->words.count) {
+
+    if (requests < 1 || extra < 0 || undelayed < 0 || !among(rate + digits, " r/s r/m")) {
         PROBLEM(walk, at, "the rate or a parameter of limit_req is invalid");
     }
     put(limit, "requests", json_integer(requests));
@@ -190,7 +193,12 @@ static void put_limit(struct walk *walk, json_t *spec, const struct scope *scope
         status = scope == walk->scope || among(status, "401 403") ? status : "500";
         put(limit, "status", json_integer(draft_number(status)));
     }
-    (void)json_array_append(draft_array(spec, "rateLimits"), limit);
+    json_t *limits = draft_array(spec, "rateLimits");
+    (void)json_array_append(limits, limit);
+    if (walk->problem == NULL && !walk->socket->udp &&
+        !ngx_is_valid(config, IMPORT_ERROR, at, "rateLimits", limits)) {
+        ngx_set_problem(walk, at, "");
+    }
 }
 
 void ngx_put_limits(struct walk *walk, json_t *spec)

@@ -9,6 +9,7 @@
 #include <strings.h>
 
 enum { STEPS_MAX = 16, VALUES_MAX = 16, OUTCOMES_MAX = 128, CASE_WORK = 4096 };
+enum { HOST_ROUTES_MAX = 32768 }; /* as in a cluster */
 enum verdict { NO, YES, ASSUMED };
 
 struct choice {
@@ -18,6 +19,8 @@ struct choice {
     const char *problem;
     struct network_set *clients; /* those for which this test and the earlier ones hold */
     const struct test *test;     /* in a trial, if the result depends on the request */
+    size_t assumed_before;       /* the number of earlier choices that are ASSUMED */
+    size_t failed; /* for the first test of ngx_find_holding: so many of its items have failed */
 };
 
 /* One result of a trial, and the choices that lead to it. */
@@ -375,6 +378,30 @@ static void check_cache_test(struct walk *walk, const struct test *test)
     }
 }
 
+static size_t count_assumed(const struct list *choices)
+{
+    const struct choice *last = choices->count > 0 ? choices->items[choices->count - 1] : NULL;
+    return last != NULL ? last->assumed_before + (last->verdict == ASSUMED) : 0;
+}
+
+size_t ngx_find_holding(struct walk *walk, struct list items,
+                        bool (*holds)(struct walk *walk, const void *item, const void *ctx),
+                        const void *ctx)
+{
+    const struct list *choices = walk->trail != NULL ? &walk->trail->choices : NULL;
+    size_t start = walk->position;
+    size_t idx = 0;
+    for (; idx < items.count && !holds(walk, items.items[idx], ctx); idx++) {
+        if (choices != NULL && walk->position == start + idx + 1 && walk->problem == NULL) {
+            struct choice *first = choices->items[start];
+            first->failed = MAX(first->failed, idx + 1);
+            idx = first->failed - 1;
+            walk->position = start + first->failed;
+        }
+    }
+    return idx;
+}
+
 bool ngx_holds(struct walk *walk, const struct test *test)
 {
     if (walk->reading_cache && walk->problem == NULL) {
@@ -401,7 +428,12 @@ bool ngx_holds(struct walk *walk, const struct test *test)
     }
     struct list *choices = &walk->trail->choices;
     if (walk->position == choices->count) {
-        PUSH(walk->config, choices, choose(walk, test));
+        struct choice *next = choose(walk, test);
+        next->assumed_before = count_assumed(choices);
+        PUSH(walk->config, choices, next);
+        if (next->verdict == ASSUMED) {
+            walk->config->last_case = test->at;
+        }
     }
     const struct choice *choice = choices->items[walk->position++];
     if (choice->problem != NULL) {
@@ -650,27 +682,26 @@ static struct leaf *run_case(struct config *config, const struct socket *socket,
     return leaf;
 }
 
-static size_t count_assumed(const struct list *choices)
+bool ngx_have_same_fields(struct config *config, const json_t *one, const json_t *other,
+                          const char *paths)
 {
-    size_t count = 0;
-    for (size_t i = 0; i < choices->count; i++) {
-        count += ((const struct choice *)choices->items[i])->verdict == ASSUMED;
+    bool equal = true;
+    for (char *rest = TEXT(config, "%s", paths); rest != NULL && equal;) {
+        const char *path = strsep(&rest, " ");
+        equal = value_at(one, path) == value_at(other, path) ||
+                json_equal(value_at(one, path), value_at(other, path));
     }
-    return count;
+    return equal;
 }
 
 static bool treat_alike(struct config *config, const struct leaf *one, const struct leaf *other)
 {
-    static const char *const fields[] = {"path", "pathType", "pathForm", "match.paths"};
     if (IS_NAMED(config) && one->server != other->server) {
         return false; /* the default routes of another import can come between them */
     }
-    bool has_same_path = IS_NAMED(config);
-    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
-        const json_t *left = value_at(one->match, fields[i]);
-        const json_t *right = value_at(other->match, fields[i]);
-        has_same_path &= left == right || json_equal(left, right);
-    }
+    bool has_same_path =
+        IS_NAMED(config) && ngx_have_same_fields(config, one->match, other->match,
+                                                 "path pathType pathForm match.paths");
     return (has_same_path || (!one->reads_path && !other->reads_path)) && !one->reads_values &&
            !other->reads_values && same(one->cache_key, other->cache_key) &&
            json_equal(one->result.spec, other->result.spec);
@@ -697,6 +728,13 @@ struct list ngx_cases(struct config *config, const struct socket *socket, const 
         }
         PUSH(config, &leaves, leaf);
         more = next_case(choices);
+        if (leaves.count > HOST_ROUTES_MAX) {
+            LOST(config, config->last_case,
+                 "with this line, the host %s needs more than %d routes, which is the limit", host,
+                 HOST_ROUTES_MAX);
+            config->draft.budget = 0;
+            config->last_case = NULL;
+        }
     }
     for (size_t i = 0; i < leaves.count; i++) {
         struct leaf *leaf = leaves.items[i];

@@ -98,21 +98,26 @@ struct config {
     struct nginx_remainder remainder;
     struct list targets; /* the URIs of all internal redirects and subrequests */
     json_t *patterns;    /* text to struct pattern */
+    json_t *faults;      /* a field and its value, to their error or "" */
     json_t *tls_ports;   /* its keys are the ports of the TLS listeners */
     struct regex_scratch *scratch;
     size_t listeners;
+    /* The line that the error of a limit names. NULL after that error. */
+    const struct nginx_directive *last_case;
+    size_t list_work; /* what long lists have added to the budget */
     bool has_several_workers;
 };
 
-#define WORD(directive, idx)           nginx_word(directive, idx)
-#define LAST_WORD(directive)           nginx_word(directive, (directive)->words.count - 1)
-#define NEW(config, type)              ((type *)draft_new(&(config)->draft, sizeof(type)))
-#define TEXT(config, ...)              draft_printf(&(config)->draft, __VA_ARGS__)
-#define KEEP(config, value)            draft_keep(&(config)->draft, value)
-#define PUSH(config, list, at)         draft_push(&(config)->draft, list, unconst(at))
-#define NOTE(config, at, ...)          import_note((config)->import, IMPORT_NOTE, (at)->place, __VA_ARGS__)
-#define LOST(config, at, ...)          import_note((config)->import, IMPORT_ERROR, (at)->place, __VA_ARGS__)
+#define WORD(directive, idx)   nginx_word(directive, idx)
+#define LAST_WORD(directive)   nginx_word(directive, (directive)->words.count - 1)
+#define NEW(config, type)      ((type *)draft_new(&(config)->draft, sizeof(type)))
+#define TEXT(config, ...)      draft_printf(&(config)->draft, __VA_ARGS__)
+#define KEEP(config, value)    draft_keep(&(config)->draft, value)
+#define PUSH(config, list, at) draft_push(&(config)->draft, list, unconst(at))
+
 #define DIFFERS(config, kind, at, ...) import_note((config)->import, kind, (at)->place, __VA_ARGS__)
+#define NOTE(config, at, ...)          DIFFERS(config, IMPORT_NOTE, at, __VA_ARGS__)
+#define LOST(config, at, ...)          DIFFERS(config, IMPORT_ERROR, at, __VA_ARGS__)
 
 /* With --name, the import may use the fields of version 0.4. */
 #define IS_NAMED(config) ((config)->import->name != NULL)
@@ -136,6 +141,24 @@ bool ngx_is_closed(const struct scope *scope); /* this block or one around it */
 /* directives.c: returns whether the translation reads this directive. Sets scope.closed. */
 bool ngx_check_directive(struct config *config, struct scope *scope,
                          const struct nginx_directive *directive);
+
+/* Reports each option that has no effect. Returns false if one of them may restrict access. */
+bool ngx_check_words(struct config *config, const struct nginx_directive *directive);
+
+/* checks.c: these report with `kind` what Skein's validation would refuse. */
+/* `field` is the path of the value in a Route's spec. With IMPORT_ERROR, the caller must refuse the
+ * requests. */
+bool ngx_is_valid(struct config *config, enum import_kind kind, const struct nginx_directive *at,
+                  const char *field, json_t *value);
+/* Appends an item to a list for that field, which can have `most`. Takes the reference. */
+bool ngx_add_item(struct config *config, enum import_kind kind, const struct nginx_directive *at,
+                  const char *field, json_t *list, size_t most, json_t *item);
+const char *ngx_one_line(struct config *config, const char *value); /* of a header */
+long long ngx_clamp(struct config *config, enum import_kind kind, const struct nginx_directive *at,
+                    long long value, long long least, long long most);
+json_t *ngx_clamp_duration(struct config *config, enum import_kind kind,
+                           const struct nginx_directive *at, long long ms, const char *least,
+                           const char *most);
 
 /* parse.c */
 json_t *ngx_duration(long long ms);
@@ -187,6 +210,9 @@ bool ngx_put_address_rules(struct config *config, json_t *spec, struct address_r
 
 /* upstream.c: the target is the name of an upstream block, or an address. */
 bool ngx_has_unix_socket(struct config *config, const struct scope *scope, const char *target);
+/* Records the health_check of a location, which applies to every use of its upstream. */
+void ngx_define_health_check(struct config *config, const struct scope *location);
+void ngx_note_socket(struct config *config, const struct nginx_directive *at, const char *path);
 /* The hash directive of the upstream, if its key needs the route's hashKey. Otherwise NULL. */
 const struct nginx_directive *ngx_find_hash_key(struct config *config, const struct scope *scope,
                                                 const char *target);

@@ -83,21 +83,18 @@ static void put_for_all(json_t *spec, json_t *fields)
     put(draft_object(spec, "headers"), "cookies", json_pack("[o]", rule));
 }
 
-static void add_replacement(json_t *spec, const char *match, const char *value)
+static void put_for_some(struct walk *walk, const struct nginx_directive *rule, json_t *spec,
+                         json_t *fields, const char *condition)
 {
-    (void)json_array_append_new(draft_array(draft_object(spec, "headers"), "response"),
-                                json_pack("{ss ss ss ss}", "action", "Replace", "name",
-                                          "Set-Cookie", "match", match, "value", value));
-}
-
-static void put_for_some(struct config *config, json_t *spec, json_t *fields, const char *condition)
-{
+    struct config *config = walk->config;
     for (void *at = json_object_iter(fields); at != NULL; at = json_object_iter_next(fields, at)) {
         const char *added = text_of(json_object_iter_value(at));
-        add_replacement(spec,
-                        TEXT(config, "%s(.*?)(?:; *%s *(?:=[^;]*)?(;.*)?)?", condition,
-                             json_object_iter_key(at)),
-                        TEXT(config, "$1%s%s$2", *added != '\0' ? "; " : "", added));
+        const char *match = TEXT(config, "%s(.*?)(?:; *%s *(?:=[^;]*)?(;.*)?)?", condition,
+                                 json_object_iter_key(at));
+        const char *value = TEXT(config, "$1%s%s$2", *added != '\0' ? "; " : "", added);
+        ngx_add_response_edit(walk, rule, spec,
+                              json_pack("{ss ss ss ss}", "action", "Replace", "name", "Set-Cookie",
+                                        "match", match, "value", value));
     }
 }
 
@@ -123,7 +120,7 @@ void ngx_put_cookie_flags(struct walk *walk, json_t *spec)
             return;
         }
         const char *name = name_pattern(walk, at);
-        put_for_some(config, spec, fields, TEXT(config, "%s(?=%s)", unmatched, name));
+        put_for_some(walk, at, spec, fields, TEXT(config, "%s(?=%s)", unmatched, name));
         unmatched = TEXT(config, "%s(?!%s)", unmatched, name);
     }
 }

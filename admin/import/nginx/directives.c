@@ -38,6 +38,7 @@ static const struct row {
     {BLOCK, IN_HTTP | IN_STREAM, 1, 1, "upstream"},
     {BLOCK, IN_HTTP | IN_STREAM, 2, 2, "map"},
     {BLOCK, IN_HTTP, 1, 2, "geo"},
+    {BLOCK, IN_HTTP, 2, 2, "split_clients"},
     {BLOCK, IN_SERVER | IN_LOCATION, 1, 2, "location"},
     {BLOCK, IN_SERVER | IN_LOCATION, 1, 5, "if"},
     {BLOCK, IN_LOCATION, 1, ANY, "limit_except"},
@@ -75,12 +76,12 @@ static const struct row {
     {READ, WEB, 1, 2, "proxy_redirect proxy_cookie_path proxy_cookie_domain"},
     {READ, WEB, 1, ANY,
      "index gzip_types limit_req proxy_next_upstream grpc_next_upstream proxy_cookie_flags "
-     "charset_types brotli_types"},
+     "charset_types brotli_types zstd_types"},
     {BLOCK, WEB, 0, 0, "types"},
     {READ, WEB_IF, 1, 1,
      "charset override_charset brotli brotli_min_length gunzip limit_rate proxy_limit_rate "
      "proxy_force_ranges server_tokens proxy_pass_header grpc_pass_header "
-     "grpc_next_upstream_tries"},
+     "grpc_next_upstream_tries zstd zstd_min_length"},
     {READ, WEB | STREAMS, 1, ANY, "resolver proxy_ssl_protocols grpc_ssl_protocols"},
     {READ, WEB | STREAMS, 1, 1, "ssl_ciphers proxy_ssl_ciphers grpc_ssl_ciphers"},
     {READ, ANY, 1, ANY, "ssl_ecdh_curve"},
@@ -99,8 +100,12 @@ static const struct row {
      "ssl_verify_client ssl_verify_depth"},
     {READ, SERVERS | STREAMS, 1, ANY, "ssl_protocols"},
     {READ, WEB_IF, 1, ANY, /* errors in locations that do not stay with nginx */
-     "sub_filter ssi add_before_body add_after_body add_trailer more_set_headers "
-     "more_clear_headers source_charset"},
+     "sub_filter ssi add_before_body add_after_body add_trailer source_charset"},
+    {READ, WEB_IF, 1, ANY,
+     "more_set_headers more_clear_headers more_set_input_headers more_clear_input_headers"},
+    {READ, WEB, 1, 1, "mirror"},
+    {READ, IN_LOCATION, 0, ANY, "health_check"},
+    {FLAG, WEB, 1, 1, "mirror_request_body"},
     {FLAG, WEB_IF, 1, 1, "gzip"},
     {FLAG, WEB, 1, 1,
      "absolute_redirect port_in_redirect server_name_in_redirect proxy_intercept_errors "
@@ -132,7 +137,7 @@ static const struct row {
      "proxy_cache_* proxy_store_access *_socket_keepalive "
      "grpc_buffer_size proxy_ssl_session_reuse proxy_half_close gzip_static "
      "gzip_buffers gzip_comp_level gzip_vary gzip_proxied gzip_disable gzip_http_version "
-     "brotli_* http2 http2_* http3_* quic_* ssl_session_* ssl_buffer_size ssl_early_data "
+     "brotli_* zstd_* http2 http2_* http3_* quic_* ssl_session_* ssl_buffer_size ssl_early_data "
      "ssl_prefer_server_ciphers ssl_stapling_* resolver_timeout limit_req_log_level "
      "limit_conn_log_level limit_rate_after keepalive_disable "
      "keepalive_requests keepalive_time preread_* "
@@ -142,6 +147,54 @@ static const struct row {
      "ssl_stapling ssl_handshake_timeout http3 proxy_ignore_client_abort "
      "proxy_protocol_timeout status_zone ssl_password_file"},
     {MISSING, ANY, 1, 1, "proxy_download_rate proxy_upload_rate auth_delay"},
+};
+
+/*
+ * The options of directives, also of those in an upstream block. A directive that is not here has
+ * only operands, which its row counts, or a list whose translator takes every item.
+ */
+static const struct grammar {
+    const char *names;
+    size_t first;          /* the words before it are operands */
+    enum import_kind kind; /* of any other word; an error closes the block */
+    const char *taken;     /* patterns for the words that the translation reads */
+    const char *tuning;    /* the same for those that only tune nginx, or NULL */
+} grammars[] = {
+    {"listen", 2, IMPORT_ERROR,
+     "default_server default ssl udp quic http3 proxy_protocol ipv6only=on ipv6only=off http2 spdy",
+     "reuseport bind deferred backlog=* rcvbuf=* sndbuf=* so_keepalive=* fastopen=* "
+     "accept_filter=*"},
+    {"server", 2, IMPORT_ERROR,
+     "weight=* max_fails=* fail_timeout=* max_conns=* slow_start=* backup down resolve", NULL},
+    {"limit_req", 1, IMPORT_ERROR, "zone=* burst=* delay=* nodelay", NULL},
+    {"limit_req_zone limit_conn_zone", 2, IMPORT_ERROR, "zone=* rate=*", NULL},
+    {"sticky", 3, IMPORT_ARGUMENT,
+     "expires=* path=* samesite=lax samesite=strict samesite=none secure httponly", NULL},
+    {"health_check", 1, IMPORT_HEALTH, "interval=* fails=* passes=* uri=/* port=*",
+     "jitter=* keepalive_time=*"},
+    {"hash", 2, IMPORT_ERROR, "consistent", NULL},
+    {"random", 1, IMPORT_ARGUMENT, "two least_conn", NULL},
+    {"least_conn ip_hash ntlm", 1, IMPORT_ERROR, "", NULL},
+    {"resolver", 1, IMPORT_ARGUMENT, "valid=[0-9]* ipv[46]=on *[.:]* localhost",
+     "ipv[46]=off status_zone=*"},
+    {"proxy_cache_path", 2, IMPORT_ARGUMENT, "keys_zone=* inactive=* max_size=*",
+     "levels=* use_temp_path=* min_free=* manager_* loader_* purger*"},
+    {"*_next_upstream", 1, IMPORT_ARGUMENT,
+     "[Oo][Nn] [Oo][Ff][Ff] error timeout invalid_header non_idempotent updating http_50[0234] "
+     "http_40[34] http_429",
+     NULL},
+    {"proxy_cache_use_stale", 1, IMPORT_ARGUMENT, "off error timeout updating http_50[0234]",
+     "invalid_header http_40[34] http_429"},
+    {"proxy_cache_methods", 1, IMPORT_ARGUMENT, "GET HEAD POST get head post", NULL},
+    {"proxy_cache_valid", 1, IMPORT_ARGUMENT, "any [0-9]*", NULL},
+    {"proxy_ignore_headers", 1, IMPORT_ARGUMENT,
+     "[Cc]ache-[Cc]ontrol [Ee]xpires [Ss]et-[Cc]ookie [Vv]ary [Xx]-[Aa]ccel-*", NULL},
+    {"*ssl_protocols", 1, IMPORT_ARGUMENT, "SSLv[23] TLSv1 TLSv1.[123]", NULL},
+    {"ssl_ecdh_curve ssl_dhparam", 2, IMPORT_ARGUMENT, "", NULL},
+    {"proxy_http_version", 1, IMPORT_ARGUMENT, "1.[01]", NULL},
+    {"proxy_request_buffering brotli zstd gunzip override_charset proxy_force_ranges", 1,
+     IMPORT_ARGUMENT, "[Oo][Nn] [Oo][Ff][Ff]", NULL},
+    {"*_next_upstream_tries proxy_cache_min_uses", 1, IMPORT_ARGUMENT, "[0-9]*", NULL},
 };
 
 /* Returns what is wrong with the arguments, or NULL. */
@@ -170,8 +223,12 @@ static const char *check_arguments(const struct row *row, const struct nginx_dir
         ngx_milliseconds(LAST_WORD(directive)) < 0) {
         return "needs a time, such as 60s";
     }
-    if (among(name, "client_max_body_size gzip_min_length") && ngx_bytes(value) < 0) {
+    if (among(name, "client_max_body_size gzip_min_length brotli_min_length zstd_min_length") &&
+        ngx_bytes(value) < 0) {
         return "needs a size, such as 10m";
+    }
+    if (draft_is_listed(name, "proxy_responses *ssl_verify_depth") && draft_number(value) < 0) {
+        return "needs a number";
     }
     if (among(name, "allow deny set_real_ip_from") && !among(value, "all unix:") &&
         !ngx_any_network(value, &network)) {
@@ -179,6 +236,7 @@ static const char *check_arguments(const struct row *row, const struct nginx_dir
     }
     if ((same(name, "satisfy") && !among(value, "all any")) ||
         (same(name, "ssl_verify_client") && !among(value, "on off optional optional_no_ca")) ||
+        (same(name, "expires") && count == 2 && !same(value, "modified")) ||
         (same(name, "add_header") && !among(WORD(directive, 3), " always")) ||
         (same(name, "rewrite") && !among(WORD(directive, 3), " last break redirect permanent"))) {
         return "has an invalid argument";
@@ -219,6 +277,45 @@ static void need_header_limits(struct config *config, const struct nginx_directi
     }
 }
 
+static void need_timeout(struct config *config, const struct nginx_directive *directive,
+                         const char *field, long long usual_ms)
+{
+    long long ms = ngx_milliseconds(WORD(directive, 1));
+    if (ms > usual_ms) {
+        import_need_setting(config->import, directive->place, field,
+                            text_of(KEEP(config, ngx_duration(ms))));
+    }
+}
+
+bool ngx_check_words(struct config *config, const struct nginx_directive *directive)
+{
+    const char *name = WORD(directive, 0);
+    const struct grammar *grammar = grammars;
+    while (grammar < grammars + ARRAY_LEN(grammars) && !draft_is_listed(name, grammar->names)) {
+        grammar++;
+    }
+    if (grammar == grammars + ARRAY_LEN(grammars)) {
+        return true;
+    }
+    for (size_t i = grammar->first; i < directive->words.count; i++) {
+        const char *word = WORD(directive, i);
+        if (draft_is_listed(word, grammar->taken)) {
+            continue;
+        }
+        if (grammar->tuning != NULL && draft_is_listed(word, grammar->tuning)) {
+            DIFFERS(config, IMPORT_TUNING, directive, "%s: %s is left out", name, word);
+        } else if (grammar->kind == IMPORT_ERROR) {
+            LOST(config, directive, "the %s parameter %s is not supported; its traffic is refused",
+                 name, word);
+            return false;
+        } else {
+            DIFFERS(config, grammar->kind, directive, "%s: the word \"%s\" has no effect", name,
+                    word);
+        }
+    }
+    return true;
+}
+
 bool ngx_check_directive(struct config *config, struct scope *scope,
                          const struct nginx_directive *directive)
 {
@@ -241,21 +338,18 @@ bool ngx_check_directive(struct config *config, struct scope *scope,
         if (fault != NULL) {
             break;
         }
+        if (!ngx_check_words(config, directive)) {
+            scope->closed = true;
+        }
         bool is_left_out = row->kind == NOTED || (among(name, "ssl_ciphers ssl_ecdh_curve") &&
                                                   !config->import->is_strict);
         if (is_left_out && !same(WORD(directive, 1), "off")) {
             DIFFERS(config, IMPORT_TUNING, directive, "%s is left out", name);
         }
-        if (among(name, "client_header_timeout ssl_handshake_timeout") &&
-            ngx_milliseconds(WORD(directive, 1)) > DEFAULT_HEAD_MS) {
-            DIFFERS(config, IMPORT_TIMEOUTS, directive,
-                    "Skein waits only 10s; set timeouts.clientHeader in Settings instead");
-        }
-        if (same(name, "keepalive_timeout") &&
-            ngx_milliseconds(WORD(directive, 1)) > DEFAULT_KEEP_ALIVE_MS) {
-            DIFFERS(config, IMPORT_TIMEOUTS, directive,
-                    "Skein closes idle connections after 300s; set timeouts.keepAlive in Settings "
-                    "instead");
+        if (among(name, "client_header_timeout ssl_handshake_timeout")) {
+            need_timeout(config, directive, "timeouts.clientHeader", DEFAULT_HEAD_MS);
+        } else if (same(name, "keepalive_timeout")) {
+            need_timeout(config, directive, "timeouts.keepAlive", DEFAULT_KEEP_ALIVE_MS);
         }
         if (row->kind == MISSING && !among(WORD(directive, 1), "0 0s")) {
             DIFFERS(config, IMPORT_LIMITS, directive,

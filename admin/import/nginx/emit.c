@@ -126,6 +126,7 @@ enum { EXTRA_WORK = 64 << 20 };
 static void translate(struct config *config, const struct nginx_directive *directive)
 {
     const char *name = WORD(directive, 0);
+    config->last_case = directive;
     if (same(name, "http") && directive->has_block) {
         ngx_translate_http(config, ngx_read_scope(config, directive));
     } else if (same(name, "stream") && directive->has_block) {
@@ -153,9 +154,11 @@ void import_nginx(struct import *import, const struct nginx_source *sources, siz
     draft_init(&config.draft, bytes);
     config.draft.budget += EXTRA_WORK;
     config.patterns = KEEP(&config, json_object());
+    config.faults = KEEP(&config, json_object());
     config.tls_ports = KEEP(&config, json_object());
     size_t before = json_array_size(import->objects);
     const struct nginx_directive *top = nginx_load(import, &config.draft, sources, count);
+    size_t work = config.draft.budget;
     size_t directives = top != NULL ? top->children.count : 0;
     /* The stream blocks come last, because they must know the TLS ports of the http block. */
     for (size_t i = 0; i < 2 * directives && config.draft.budget > 0; i++) {
@@ -166,9 +169,15 @@ void import_nginx(struct import *import, const struct nginx_source *sources, siz
         }
     }
     if (top != NULL && config.draft.budget == 0) {
-        import_note(import, IMPORT_ERROR, (struct import_place){sources[0].file, 0},
-                    "nothing is imported: the servers, locations and conditions combine into too "
-                    "many cases; import the servers in several runs");
+        if (config.last_case != NULL) {
+            LOST(&config, config.last_case,
+                 "the servers, locations and conditions combine into too many cases: with this "
+                 "line, they exceed the limit of %zu MiB of working memory",
+                 (work + config.list_work) >> 20);
+        }
+        import_note(
+            import, IMPORT_ERROR, (struct import_place){sources[0].file, 0},
+            "nothing is imported; import the servers in several runs, or shorten their lists");
         import_truncate(import, before);
     }
     ngx_free_patterns(&config);

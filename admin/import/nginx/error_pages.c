@@ -358,6 +358,7 @@ static bool put_fallback(struct walk *walk, const struct nginx_directive *pass,
     const struct nginx_directive *other = ngx_find_pass(target);
     if (other == NULL || target->comparison != NAMED || target->script.count > 0 ||
         ngx_is_closed(target) || ngx_find_files(target) != NULL ||
+        ngx_own(target, "more_set_input_headers").count > 0 ||
         ngx_guards_differ(target, walk->scope)) {
         return false;
     }
@@ -367,14 +368,12 @@ static bool put_fallback(struct walk *walk, const struct nginx_directive *pass,
     walk->scope = target;
     ngx_put_proxy(walk, other, specs[1]);
     walk->scope = own;
-    static const char *const compared[] = {"rewrite.host", "rewrite.replacePath", "rewrite.query",
-                                           "rewrite.replacePrefix", "headers.request"};
-    for (size_t i = 0; i < ARRAY_LEN(compared); i++) {
-        const json_t *left = value_at(specs[0], compared[i]);
-        const json_t *right = value_at(specs[1], compared[i]);
-        if (left != right && !json_equal(left, right)) {
-            return false;
-        }
+    if (!ngx_have_same_fields(walk->config, specs[0], specs[1],
+                              "rewrite.host " NGINX_TARGET_FIELDS " headers.request")) {
+        return false;
+    }
+    if (ngx_have_same_fields(walk->config, specs[0], specs[1], "to")) {
+        return true; /* the request has tried every endpoint of that Backend */
     }
     put(walk->spec, "fallback", json_incref(json_array_get(json_object_get(specs[1], "to"), 0)));
     return true;

@@ -16,7 +16,7 @@ struct nginx_source {
 
 /* The nginx that keeps serving files and FastCGI. */
 struct nginx_remainder {
-    const char *host; /* a name, an IPv4 address or an IPv6 address in brackets; NULL: none */
+    const char *host; /* a name, an IP address (IPv6 in brackets) or unix:/PATH; NULL: none */
     uint16_t port;    /* 0: the port and protocol on which the request arrived */
     bool tls;
 };

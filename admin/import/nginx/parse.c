@@ -157,7 +157,9 @@ static bool read_directive(struct parser *parser, struct nginx_directive *direct
     size_t line = directive->place.line;
     for (; parser->at < parser->end && !ascii_is_one_of(*parser->at, ";{}"); skip_space(parser)) {
         if (parser->draft->budget == 0) {
-            return fail(parser, line, "the configuration has too many directives");
+            return fail(parser, line,
+                        "the configuration has too many directives: it may use 256 bytes of "
+                        "working memory for each of its own");
         }
         if (!read_word(parser, &directive->words)) {
             return false;
@@ -271,6 +273,21 @@ long long ngx_bytes(const char *text)
     return strtoll(text, NULL, 10) << (10 * (unit % 4));
 }
 
+json_t *nginx_cache_control(const char *time)
+{
+    if (same(time, "epoch") || *time == '-') {
+        return json_string("no-cache");
+    }
+    long long ms = ngx_milliseconds(same(time, "max") ? "10y" : time + (*time == '+'));
+    return ms >= 0 ? json_sprintf("max-age=%lld", ms / SECOND_MS) : NULL;
+}
+
+const char *nginx_split_header(const char *text, size_t *ret_name_len)
+{
+    *ret_name_len = strcspn(text, ":");
+    return text + *ret_name_len + strspn(text + *ret_name_len, ": ");
+}
+
 json_t *ngx_duration(long long ms)
 {
     ms = MAX(MIN(ms, 24 * DAY_MS), 1);
@@ -280,8 +297,8 @@ json_t *ngx_duration(long long ms)
 const char *ngx_option(const struct nginx_directive *directive, const char *prefix)
 {
     const char *value = NULL;
-    for (size_t i = 1; i < directive->words.count && value == NULL; i++) {
-        value = after(WORD(directive, i), prefix);
+    for (size_t i = directive->words.count; i > 1 && value == NULL; i--) { /* the last one counts */
+        value = after(WORD(directive, i - 1), prefix);
     }
     return value;
 }

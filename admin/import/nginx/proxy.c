@@ -3,6 +3,9 @@
  */
 #include "admin/import/nginx/walk.h"
 
+#include "node/base/socket_path.h"
+#include "proto/validate/route_path.h"
+
 #include <strings.h>
 
 /* The argument of a proxy_pass. */
@@ -47,17 +50,20 @@ static struct destination read_destination(struct walk *walk, const struct nginx
         ngx_lower(walk->config, TEXT(walk->config, "%.*s",
                                      separator != NULL ? (int)(separator - head) : 0, head));
     head = separator != NULL ? separator + 3 : head;
-    size_t len = after(head, "unix:") != NULL ? strlen(head) : strcspn(head, "/?");
+    const char *socket = after(head, SOCKET_SCHEME); /* a colon ends its path */
+    size_t len =
+        socket != NULL ? strlen(SOCKET_SCHEME) + strcspn(socket, ":") : strcspn(head, "/?");
     const struct part *next = count < value.count ? value.items[count] : NULL;
     if (!among(scheme, same(to.module, "grpc") ? " grpc grpcs" : "http https") && next == NULL) {
         PROBLEM(walk, pass, "%s needs a URL, such as http://app:8080", WORD(pass, 0));
-    } else if (len == 0 ||
+    } else if (len == 0 || (socket != NULL && head[len] == '\0' && next != NULL) ||
                (head[len] == '\0' && next != NULL && next->kind != PATH && next->kind != GROUP &&
                 next->kind != QUERY_SUFFIX && !is_variable(value, count, "%{request.target}"))) {
         PROBLEM(walk, pass, "the host of %s must not depend on the request", WORD(pass, 0));
     }
     to.tls = among(scheme, "https grpcs");
     to.authority = TEXT(walk->config, "%.*s", (int)len, head);
+    len += socket != NULL && head[len] == ':';
     if (head[len] != '\0') {
         PUSH(walk->config, &to.uri, ngx_part(walk, LITERAL, head + len));
     }
@@ -82,16 +88,19 @@ static const char *emit_backend(struct walk *walk, const struct nginx_directive 
 {
     struct config *config = walk->config;
     json_t *spec = KEEP(config, json_object());
-    size_t len = strlen(to.authority);
+    const char *host = after(to.authority, SOCKET_SCHEME) != NULL ? "localhost" : to.authority;
+    size_t len = strlen(host);
     const char *usual = to.tls ? ":443" : ":80";
-    bool is_usual = len > strlen(usual) && same(to.authority + len - strlen(usual), usual);
-    walk->proxy_host =
-        TEXT(config, "%.*s", (int)(len - (is_usual ? strlen(usual) : 0)), to.authority);
+    bool is_usual = len > strlen(usual) && same(host + len - strlen(usual), usual);
+    walk->proxy_host = TEXT(config, "%.*s", (int)(len - (is_usual ? strlen(usual) : 0)), host);
+    if (walk->snippet != NULL) { /* a tenant must not choose an address or a Unix socket */
+        PROBLEM(walk, pass, "a snippet cannot have %s", WORD(pass, 0));
+    }
     put(spec, "protocol", same(to.module, "grpc") ? json_string("Http2") : NULL);
     if (to.tls) {
         const struct nginx_directive *at =
             ngx_setting(walk->scope, setting_name(walk, to, "ssl_name"));
-        const char *name = at != NULL ? ngx_text(walk, at, WORD(at, 1), AS_CONSTANT) : to.authority;
+        const char *name = at != NULL ? ngx_text(walk, at, WORD(at, 1), AS_CONSTANT) : host;
         name = TEXT(config, "%.*s", (int)strcspn(name, *name == '[' ? "]" : ":") - (*name == '['),
                     name + (*name == '['));
         put(spec, "tls", json_incref(ngx_backend_tls(config, walk->scope, to.module, name)));
@@ -114,16 +123,46 @@ static bool has_edit(const json_t *edits, const char *name)
 }
 
 /* An edit with a condition overrides the earlier ones of its name. */
-static void add_edit(json_t *edits, const char *name, const char *value, json_t *when)
+static void add_edit(struct walk *walk, const struct nginx_directive *at, json_t *edits,
+                     struct header_value value)
 {
-    bool adds = when == NULL && has_edit(edits, name);
-    if (*value == '\0' && !adds) {
-        (void)json_array_append_new(
-            edits, json_pack("{ss ss sO*}", "action", "Delete", "name", name, "when", when));
-    } else if (*value != '\0') {
-        (void)json_array_append_new(edits,
-                                    json_pack("{ss* ss ss sO*}", "action", adds ? "Add" : NULL,
-                                              "name", name, "value", value, "when", when));
+    const char *name = WORD(at, 1);
+    const char *text = ngx_one_line(walk->config, value.text);
+    bool adds = value.when == NULL && has_edit(edits, name);
+    if (*text == '\0' && !adds) {
+        ngx_add_request_edit(
+            walk, at, edits,
+            json_pack("{ss ss sO*}", "action", "Delete", "name", name, "when", value.when));
+    } else if (*text != '\0') {
+        ngx_add_request_edit(walk, at, edits,
+                             json_pack("{ss* ss ss sO*}", "action", adds ? "Add" : NULL, "name",
+                                       name, "value", text, "when", value.when));
+    }
+}
+
+/* An endpoint may decide on access by a header, unless no Route can have its name. */
+void ngx_add_request_edit(struct walk *walk, const struct nginx_directive *at, json_t *edits,
+                          json_t *edit)
+{
+    struct config *config = walk->config;
+    json_t *probe =
+        KEEP(config, json_pack("[O]", draft_pick(&config->draft, edit, "name namePattern")));
+    put(json_array_get(probe, 0), "action", json_string("Delete"));
+    enum import_kind kind = json_object_get(edit, "name") != NULL ? IMPORT_HEADERS : IMPORT_ERROR;
+    if (!ngx_is_valid(config, kind, at, "headers.request", probe)) {
+        json_decref(edit);
+        ngx_set_problem(walk, at, kind == IMPORT_ERROR ? "" : NULL);
+    } else if (!ngx_add_item(config, IMPORT_ERROR, at, "headers.request", edits, EDITS_MAX, edit)) {
+        ngx_set_problem(walk, at, "");
+    }
+}
+
+static void hide_header(struct walk *walk, const struct nginx_directive *at, json_t *spec,
+                        const char *name)
+{
+    if (!has_edit(value_at(spec, "headers.response"), name)) {
+        ngx_add_response_edit(walk, at, spec,
+                              json_pack("{ss ss}", "action", "Delete", "name", name));
     }
 }
 
@@ -172,6 +211,7 @@ static const char *read_headers(struct walk *walk, struct destination to, json_t
     struct config *config = walk->config;
     struct list headers = ngx_settings(walk->scope, setting_name(walk, to, "set_header"));
     const char *host = walk->proxy_host;
+    const struct nginx_directive *named_at = walk->at;
     const char *connection = "";
     const struct nginx_directive *upgrade = NULL;
     for (size_t i = 0; i < headers.count && draft_spend(&config->draft, 8 * i); i++) {
@@ -200,12 +240,18 @@ static const char *read_headers(struct walk *walk, struct destination to, json_t
             PROBLEM(walk, at, "%s cannot remove Host, because Skein sends HTTP/1.1", WORD(at, 0));
         } else if (same(name, "host")) {
             host = is_unchanged ? NULL : value;
+            named_at = at;
         } else if (!is_unchanged || values.count > 1 || !among(name, "cookie authorization")) {
             for (size_t j = 0; j < values.count; j++) {
-                const struct header_value *each = values.items[j];
-                add_edit(edits, WORD(at, 1), each->text, each->when);
+                add_edit(walk, at, edits, *(const struct header_value *)values.items[j]);
             }
         }
+    }
+    if (host != NULL && walk->problem == NULL && !walk->is_subrequest &&
+        strstr(host, "%{") == NULL &&
+        !ngx_is_valid(config, IMPORT_ERROR, named_at, "rewrite",
+                      KEEP(config, json_pack("{ss}", "host", host)))) {
+        ngx_set_problem(walk, named_at, "");
     }
     *ret_upgrades = upgrade != NULL && strstr(connection, "upgrade") != NULL;
     if (upgrade != NULL && !*ret_upgrades) {
@@ -358,11 +404,16 @@ static void put_target(struct walk *walk, const struct nginx_directive *pass, st
     put(rewrite, "replacePath", json_string(text));
 }
 
-static void add_replacement(json_t *rewrite, const char *field, const char *match,
-                            const char *replace)
+static void add_replacement(struct walk *walk, const struct nginx_directive *at, json_t *rewrite,
+                            const char *field, const char *match, const char *replace)
 {
-    (void)json_array_append_new(draft_array(rewrite, field),
-                                json_pack("{ss ss}", "match", match, "replace", replace));
+    enum { RULES_MAX = 16 };
+    json_t *rules = draft_array(rewrite, field);
+    if (walk->problem == NULL) {
+        (void)ngx_add_item(walk->config, IMPORT_HEADERS, at,
+                           TEXT(walk->config, "rewrite.%s", field), rules, RULES_MAX,
+                           json_pack("{ss ss}", "match", match, "replace", replace));
+    }
 }
 
 static void add_rule(struct walk *walk, json_t *rewrite, const char *field,
@@ -384,13 +435,17 @@ static void add_rule(struct walk *walk, json_t *rewrite, const char *field,
         }
         const char *replace = ngx_text(walk, at, to, AS_LOCATION);
         memcpy((void *)walk->groups, (const void *)groups, sizeof(groups));
-        add_replacement(rewrite, field, pattern != NULL ? pattern->whole : "(",
-                        TEXT(config, "%s%s", origin, replace));
+        if (pattern == NULL) {
+            PROBLEM(walk, at, "the regular expression is invalid or longer than 1,000 bytes");
+        } else {
+            add_replacement(walk, at, rewrite, field, pattern->whole,
+                            TEXT(config, "%s%s", origin, replace));
+        }
         return;
     }
     from = ngx_text(walk, at, from + (is_domain && *from == '.'), AS_CONSTANT);
     to = ngx_text(walk, at, to + (is_domain && *to == '.'), is_location ? AS_LOCATION : AS_PATH);
-    add_replacement(rewrite, field,
+    add_replacement(walk, at, rewrite, field,
                     TEXT(config, "%s%s", ngx_quote(config, from), is_domain ? "" : "(.*)"),
                     TEXT(config, "%s%s%s", origin, to, is_domain ? "" : "$1"));
 }
@@ -413,8 +468,10 @@ static void add_default_redirect(struct walk *walk, json_t *rewrite, const char 
     }
     const char *authority = url != NULL ? strstr(url, "://") : NULL;
     if (authority != NULL) {
-        bool has_uri = strchr(authority + strlen("://"), '/') != NULL;
-        add_replacement(rewrite, field,
+        const char *socket = after(authority, "://" SOCKET_SCHEME);
+        bool has_uri = socket != NULL ? strstr(socket, ":/") != NULL
+                                      : strchr(authority + strlen("://"), '/') != NULL;
+        add_replacement(walk, walk->at, rewrite, field,
                         TEXT(config, "%s%s(.*)", ngx_quote(config, url), has_uri ? "" : "/"),
                         TEXT(config, "%s%s$1", same(field, "location") ? ngx_origin(walk) : "",
                              draft_escape(&config->draft, has_uri ? name : "/", "$")));
@@ -532,20 +589,19 @@ static void hide_default_headers(struct walk *walk, struct destination to, json_
     bool is_strict = walk->config->import->is_strict;
     if ((is_strict || same(ngx_value(walk->scope, "server_tokens", "on"), "off")) &&
         !passes_header(walk, to, "Server")) {
-        add_edit(draft_array(draft_object(spec, "headers"), "response"), "Server", "", NULL);
+        hide_header(walk, walk->at, spec, "Server");
     }
     if (!is_strict) {
         return;
     }
-    json_t *edits = draft_array(draft_object(spec, "headers"), "response");
     if (!passes_header(walk, to, "X-Accel-*")) {
-        (void)json_array_append_new(
-            edits, json_pack("{ss ss}", "action", "Delete", "namePattern", "X-Accel-*"));
+        ngx_add_response_edit(walk, walk->at, spec,
+                              json_pack("{ss ss}", "action", "Delete", "namePattern", "X-Accel-*"));
         return;
     }
     for (size_t i = 0; i < ARRAY_LEN(controls); i++) {
         if (!passes_header(walk, to, controls[i])) {
-            add_edit(edits, controls[i], "", NULL);
+            hide_header(walk, walk->at, spec, controls[i]);
         }
     }
 }
@@ -562,6 +618,12 @@ void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t
     put(spec, "to", json_pack("[{ss}]", "backend", emit_backend(walk, pass, to, spec)));
     put(spec, "forwarded", json_string("Never"));
     put(rewrite, "host", json_string(read_headers(walk, to, edits, &upgrades)));
+    for (size_t i = 0; i < json_array_size(walk->input_edits); i++) {
+        (void)json_array_insert(edits, i, json_array_get(walk->input_edits, i));
+    }
+    if (json_array_size(edits) > EDITS_MAX) {
+        PROBLEM(walk, pass, "a route can edit %d headers of a request", EDITS_MAX);
+    }
     if (json_array_size(edits) > 0) {
         put(draft_object(spec, "headers"), "request", json_incref(edits));
     }
@@ -587,15 +649,21 @@ void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t
                   ngx_timeout(scope, "client_body_timeout", "send_timeout"), "server", server,
                   "tunnel", upgrades ? server : NULL));
     struct list hidden = ngx_settings(scope, setting_name(walk, to, "hide_header"));
+    const struct nginx_directive *hides_hsts = NULL;
     for (size_t i = 0; i < hidden.count; i++) {
-        add_edit(draft_array(draft_object(spec, "headers"), "response"), WORD(hidden.items[i], 1),
-                 "", NULL);
+        const char *name = WORD(hidden.items[i], 1);
+        if (strcasecmp(name, NGINX_HSTS) == 0) {
+            hides_hsts = hidden.items[i];
+        } else if (!among(ngx_lower(config, name), NGINX_FRAMING_HEADERS)) {
+            hide_header(walk, hidden.items[i], spec, name);
+        }
     }
     hide_default_headers(walk, to, spec);
     if (same(to.module, "proxy")) {
         ngx_put_cookie_flags(walk, spec);
     }
     ngx_put_response_edits(walk, spec, false);
+    ngx_check_hidden_hsts(walk, hides_hsts, spec);
     if (same(to.module, "proxy")) {
         check_request(walk, "proxy_method proxy_pass_request_headers proxy_set_body");
         put_request_body(walk, spec);
@@ -606,6 +674,10 @@ void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t
     }
     /* This comes last, because any later test of the path would replace the groups. */
     put_target(walk, pass, to, rewrite);
+    if (route_path_has_dots(text_at(rewrite, "replacePath"), false) ||
+        route_path_has_dots(text_at(rewrite, "replacePrefix"), false)) {
+        PROBLEM(walk, pass, "Skein sends no path with a . or .. segment");
+    }
     put(spec, "rewrite", json_object_size(rewrite) > 0 ? json_incref(rewrite) : NULL);
 }
 
@@ -614,10 +686,7 @@ void ngx_put_subrequest(struct walk *walk, const struct nginx_directive *pass, j
     struct destination to = read_destination(walk, pass);
     json_t *edits = KEEP(walk->config, json_array());
     bool upgrades = false;
-    if (ngx_has_unix_socket(walk->config, walk->scope, to.authority)) {
-        PROBLEM(walk, pass, "the service of auth_request needs a TCP address");
-        return;
-    }
+
     put(forward, "backend",
         json_string(emit_backend(walk, pass, to, KEEP(walk->config, json_object()))));
     const char *path = ngx_render(walk, pass, to.uri, AS_CONSTANT);
@@ -633,7 +702,7 @@ void ngx_put_subrequest(struct walk *walk, const struct nginx_directive *pass, j
     put(forward, "method", json_string(ngx_value(walk->scope, "proxy_method", NULL)));
     long long timeout = ngx_milliseconds(ngx_value(walk->scope, "proxy_read_timeout", "60s"));
     put(forward, "timeout", ngx_duration(MIN(timeout, ngx_milliseconds("60s"))));
-    check_request(walk, "proxy_pass_request_headers proxy_set_body");
+    check_request(walk, "proxy_pass_request_headers proxy_set_body more_set_input_headers");
     const struct nginx_directive *cache = ngx_setting(walk->scope, "proxy_cache");
     if (!among(WORD(cache, 1), " off")) {
         DIFFERS(walk->config, IMPORT_TUNING, cache,

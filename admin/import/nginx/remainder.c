@@ -3,6 +3,7 @@
  */
 #include "admin/import/nginx/walk.h"
 
+#include "node/base/socket_path.h"
 #include "proto/validate/validate.h"
 
 const struct nginx_directive *ngx_find_files(const struct scope *scope)
@@ -42,6 +43,9 @@ struct scope *ngx_skip_try_files(struct walk *walk)
         only_forwards &= ngx_setting(target, shared[i]) == NULL ||
                          ngx_setting(target, shared[i]) == ngx_setting(walk->scope, shared[i]);
     }
+    only_forwards &= ngx_setting(target, "more_set_input_headers") ==
+                         ngx_setting(walk->scope, "more_set_input_headers") &&
+                     ngx_setting(target, "mirror") == ngx_setting(walk->scope, "mirror");
     return only_forwards ? target : walk->scope;
 }
 
@@ -83,9 +87,13 @@ void ngx_find_needs(struct walk *walk, const struct nginx_directive *pass)
     const struct nginx_directive *need = ngx_find_files(scope);
     if (need == NULL && pass != NULL) {
         const struct nginx_directive *store = ngx_setting(scope, "proxy_store");
-        need = !among(WORD(store, 1), " off")     ? store
-               : ngx_passes_to_socket(walk, pass) ? pass
-                                                  : find_accelerated(walk->config, walk->server);
+        if (!among(WORD(store, 1), " off")) {
+            need = store;
+        } else if (walk->config->remainder.host != NULL && ngx_passes_to_socket(walk, pass)) {
+            need = pass; /* the socket is on the machine of that nginx, which may have no node */
+        } else {
+            need = find_accelerated(walk->config, walk->server);
+        }
     }
     if (need != NULL && (pass == NULL || same(WORD(need, 0), "try_files"))) {
         const struct scope *location = scope->context == IN_LOCATION_IF ? scope->parent : scope;
@@ -187,8 +195,10 @@ static const char *emit_remainder(struct walk *walk)
     struct nginx_remainder remainder = config->remainder;
     bool tls = remainder.port != 0 ? remainder.tls : walk->socket->tls;
     long port = remainder.port != 0 ? remainder.port : walk->socket->port;
-    json_t *spec = KEEP(config, json_pack("{s[{ss}]}", "endpoints", "address",
-                                          TEXT(config, "%s:%ld", remainder.host, port)));
+    const char *socket = socket_path_of(remainder.host);
+    const char *address =
+        socket != NULL ? remainder.host : TEXT(config, "%s:%ld", remainder.host, port);
+    json_t *spec = KEEP(config, json_pack("{s[{ss}]}", "endpoints", "address", address));
     const char *name = ngx_text(walk, walk->needs_nginx, "$server_name", AS_CONSTANT);
     struct addr addr;
     bool is_name =
@@ -204,13 +214,16 @@ static const char *emit_remainder(struct walk *walk)
     if (remainder.port == 0 && walk->socket->proxy_protocol) {
         put(spec, "proxyProtocol", json_string("V1"));
     }
-    if (tls != walk->socket->tls || port != walk->socket->port) {
+    if (socket != NULL) {
+        ngx_note_socket(config, walk->server->directive, socket);
+    } else if (tls != walk->socket->tls || port != walk->socket->port) {
         NOTE(config, walk->server->directive,
              "the remaining nginx must serve this server on port %ld, %s TLS", port,
              tls ? "with" : "without");
     }
-    const char *text = config->import->name != NULL ? TEXT(config, "remaining-nginx-%ld", port)
-                                                    : "remaining-nginx";
+    const char *text = IS_NAMED(config) && socket == NULL
+                           ? TEXT(config, "remaining-nginx-%ld", port)
+                           : "remaining-nginx";
     return ngx_emit(config, "Backend", text, walk->needs_nginx, spec);
 }
 
@@ -294,11 +307,10 @@ void ngx_delegate(struct walk *walk)
             same(name, "internal") ? "an internal location for X-Accel-Redirect"
             : same(name, "if")     ? "a test of a file"
                                    : name,
-            among(name, "proxy_pass grpc_pass") ? "connects to no Unix socket"
-            : same(name, "internal")            ? "does not follow that header"
-            : same(name, "error_page")          ? "cannot redirect this error internally"
-            : strstr(name, "_pass") != NULL     ? "speaks only HTTP to endpoints"
-                                                : "serves no files");
+            same(name, "internal")          ? "does not follow that header"
+            : same(name, "error_page")      ? "cannot redirect this error internally"
+            : strstr(name, "_pass") != NULL ? "speaks only HTTP to endpoints"
+                                            : "serves no files");
         return;
     }
     for (size_t i = 0; i < walk->detours.count; i++) {

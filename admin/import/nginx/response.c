@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
-enum { CLOSE_STATUS = 444, METHODS_MAX = 16 };
+enum { CLOSE_STATUS = 444, METHODS_MAX = 16, TYPES_MAX = 64, HSTS_SECONDS_MAX = 3650 * 86400 };
 
 /* The statuses to which add_header without `always`, and expires, apply. */
 static json_t *usual_statuses(void)
@@ -42,10 +42,26 @@ static bool join_methods(json_t *edits, const json_t *edit)
     return fits && json_array_extend(known, added) == 0;
 }
 
-/* `status` is that of a local response, or 0. `statuses` replaces the usual ones, or is NULL. */
-static void add_header(json_t *spec, const char *action, const char *name,
-                       struct header_value value, bool always, json_int_t status, json_t *statuses)
+void ngx_add_response_edit(struct walk *walk, const struct nginx_directive *at, json_t *spec,
+                           json_t *edit)
 {
+    (void)ngx_add_item(walk->config, IMPORT_HEADERS, at, "headers.response",
+                       draft_array(draft_object(spec, "headers"), "response"), EDITS_MAX, edit);
+}
+
+/* Returns 0 if an endpoint responds. */
+static json_int_t local_status(const json_t *spec)
+{
+    return integer_at(spec, "respond.status") + integer_at(spec, "redirect.status");
+}
+
+/* `statuses` replaces the usual ones, or is NULL. */
+static void add_header(struct walk *walk, const struct nginx_directive *at, json_t *spec,
+                       const char *action, const char *name, struct header_value value,
+                       json_t *statuses)
+{
+    json_int_t status = local_status(spec);
+    bool always = same(WORD(at, 3), "always");
     if (status != 0 && !always && !is_usual_status(status)) {
         return;
     }
@@ -56,7 +72,7 @@ static void add_header(json_t *spec, const char *action, const char *name,
                              value.text, "always", always || status != 0 ? json_true() : NULL,
                              "statuses", statuses, "when", value.when);
     if (value.when == NULL || !join_methods(edits, edit)) {
-        (void)json_array_append(edits, edit);
+        ngx_add_response_edit(walk, at, spec, json_incref(edit));
     }
     json_decref(edit);
 }
@@ -76,9 +92,8 @@ static bool is_diagnostic(struct list value)
     return false;
 }
 
-/* A response that lacks a header is an error, but no reason to refuse the request. */
-static const char *render_leniently(struct walk *walk, const struct nginx_directive *at,
-                                    const char *text, enum form form)
+const char *ngx_render_leniently(struct walk *walk, const struct nginx_directive *at,
+                                 const char *text, enum form form)
 {
     if (walk->problem != NULL) {
         return "";
@@ -108,30 +123,29 @@ static const char *render_leniently(struct walk *walk, const struct nginx_direct
     return text;
 }
 
-static void put_expires(struct walk *walk, json_t *spec, json_int_t status)
+static void put_expires(struct walk *walk, json_t *spec)
 {
     const struct nginx_directive *at = ngx_setting(walk->scope, "expires");
-    const char *text = at != NULL ? render_leniently(walk, at, LAST_WORD(at), AS_CONSTANT) : "off";
+    const char *text =
+        at != NULL ? ngx_render_leniently(walk, at, LAST_WORD(at), AS_CONSTANT) : "off";
     if (at == NULL || among(text, " off")) {
         return;
     }
-    bool is_past = same(text, "epoch") || *text == '-';
-    long long ms = ngx_milliseconds(same(text, "max") ? "10y" : text + (*text == '+'));
-    if (at->words.count > 2 || (!is_past && ms < 0)) {
+    text = text_of(KEEP(walk->config, nginx_cache_control(text)));
+    if (at->words.count > 2 || *text == '\0') {
         ngx_delegate_or_report(walk, IMPORT_HEADERS, at, "this form of expires is left out");
         return;
     }
     DIFFERS(walk->config, IMPORT_APPROXIMATION, at,
             "expires sets Cache-Control, and removes the Expires header");
-    text = is_past ? "no-cache" : TEXT(walk->config, "max-age=%lld", ms / 1000);
-    add_header(spec, "Set", "Cache-Control", (struct header_value){text, NULL}, false, status,
-               NULL);
-    add_header(spec, "Delete", "Expires", (struct header_value){0}, false, status, NULL);
+    add_header(walk, at, spec, "Set", "Cache-Control", (struct header_value){text, NULL}, NULL);
+    add_header(walk, at, spec, "Delete", "Expires", (struct header_value){0}, NULL);
 }
 
 static void put_compression(struct walk *walk, json_t *spec)
 {
-    static const char *const modules[][2] = {{"brotli", "Brotli"}, {"gzip", "Gzip"}};
+    static const char *const modules[][2] = {
+        {"zstd", "Zstd"}, {"brotli", "Brotli"}, {"gzip", "Gzip"}};
     struct config *config = walk->config;
     json_t *seen = KEEP(config, json_object());
     for (size_t kind = 0; kind < ARRAY_LEN(modules); kind++) {
@@ -144,17 +158,19 @@ static void put_compression(struct walk *walk, json_t *spec)
                                     json_string(modules[kind][1]));
         const struct nginx_directive *types =
             ngx_setting(walk->scope, TEXT(config, "%s_types", module));
+        const struct nginx_directive *at = types != NULL ? types : ngx_setting(walk->scope, module);
         const char *type = ngx_has_word(types, 1, "*") ? "*/*" : "text/html";
         for (size_t i = 1; *type != '\0'; type = ngx_lower(config, WORD(types, i++))) {
             if (json_object_get(seen, type) == NULL && strchr(type, '/') != NULL) {
-                (void)json_array_append_new(draft_array(compression, "mimeTypes"),
-                                            json_string(type));
+                (void)ngx_add_item(config, IMPORT_PROTOCOL, at, "compression.mimeTypes",
+                                   draft_array(compression, "mimeTypes"), TYPES_MAX,
+                                   json_string(type));
                 put(seen, type, json_true());
             }
         }
-        put(compression, "minBytes",
-            json_integer(
-                ngx_bytes(ngx_value(walk->scope, TEXT(config, "%s_min_length", module), "20"))));
+        long long least =
+            ngx_bytes(ngx_value(walk->scope, TEXT(config, "%s_min_length", module), "20"));
+        put(compression, "minBytes", json_integer(MIN(least, UINT32_MAX)));
     }
 }
 
@@ -176,10 +192,11 @@ static const char *charset_types(struct config *config, const struct scope *scop
 static void put_charset(struct walk *walk, json_t *spec)
 {
     const struct nginx_directive *at = ngx_setting(walk->scope, "charset");
-    const char *charset = at != NULL ? render_leniently(walk, at, WORD(at, 1), AS_CONSTANT) : "";
+    const char *charset =
+        at != NULL ? ngx_render_leniently(walk, at, WORD(at, 1), AS_CONSTANT) : "";
     if (!among(charset, " off")) {
-        (void)json_array_append_new(
-            draft_array(draft_object(spec, "headers"), "response"),
+        ngx_add_response_edit(
+            walk, at, spec,
             json_pack("{ss ss so so}", "action", "Replace", "name", "Content-Type", "match",
                       json_sprintf("(?i)(%s)", charset_types(walk->config, walk->scope)), "value",
                       json_sprintf("$1; charset=%s", charset)));
@@ -197,6 +214,7 @@ static void put_hsts(struct walk *walk, json_t *spec, const struct nginx_directi
     } else if (walk->socket->tls) {
         long long seconds =
             strtoll(age + strlen("max-age=") + (age[strlen("max-age=")] == '"'), NULL, 10);
+        seconds = ngx_clamp(walk->config, IMPORT_HEADERS, at, seconds, 0, HSTS_SECONDS_MAX);
         put(spec, "hsts",
             json_pack("{so so* so*}", "maxAge", json_sprintf("%llds", seconds), "includeSubdomains",
                       strstr(text, "includesubdomains") != NULL ? json_true() : NULL, "preload",
@@ -208,11 +226,48 @@ static void put_hsts(struct walk *walk, json_t *spec, const struct nginx_directi
     }
 }
 
+/* Skein's own header replaces the endpoint's, and nothing else can remove that. */
+void ngx_check_hidden_hsts(struct walk *walk, const struct nginx_directive *at, const json_t *spec)
+{
+    if (at != NULL && json_object_get(spec, "hsts") == NULL) {
+        DIFFERS(walk->config, walk->socket->tls ? IMPORT_HEADERS : IMPORT_APPROXIMATION, at,
+                "Skein removes the endpoint's Strict-Transport-Security only where it sends its "
+                "own; browsers ignore it without TLS");
+    }
+}
+
+static void put_content_type(struct walk *walk, const struct nginx_directive *at, json_t *respond,
+                             const char *type)
+{
+    if (json_object_get(respond, "body") != NULL &&
+        ngx_is_valid(walk->config, IMPORT_HEADERS, at, "respond",
+                     KEEP(walk->config, json_pack("{ss}", "contentType", type)))) {
+        put(respond, "contentType", json_string(type));
+    }
+}
+
+bool ngx_put_special_header(struct walk *walk, const struct nginx_directive *at, json_t *spec,
+                            const char *name, const char *value)
+{
+    if (strcasecmp(name, NGINX_HSTS) == 0) {
+        put_hsts(walk, spec, at, value);
+        return true;
+    }
+    if (strcasecmp(name, "content-type") == 0 && local_status(spec) != 0) {
+        put_content_type(walk, at, json_object_get(spec, "respond"), value);
+        return true;
+    }
+    return false;
+}
+
 static void report_filters(struct walk *walk)
 {
-    static const char *const names[] = {"sub_filter",         "ssi",           "add_before_body",
-                                        "add_after_body",     "add_trailer",   "more_set_headers",
-                                        "more_clear_headers", "source_charset"};
+    static const char *const names[] = {"sub_filter",     "ssi",         "add_before_body",
+                                        "add_after_body", "add_trailer", "source_charset"};
+    const struct nginx_directive *more = ngx_setting(walk->scope, "more_set_headers");
+    if (more != NULL && ngx_can_delegate(walk, WORD(more, 0))) { /* as released versions do */
+        PROBLEM(walk, more, "%s is kept with --files-from", WORD(more, 0));
+    }
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         const struct nginx_directive *at = ngx_setting(walk->scope, names[i]);
         if (at == NULL || same(WORD(at, 1), "off")) {
@@ -273,7 +328,7 @@ static const char *evaluate_header(struct walk *walk, const void *ctx)
 {
     const struct added_header *header = ctx;
     return ngx_uses_headers_of(walk, header->block)
-               ? render_leniently(walk, header->at, header->value, AS_HEADER)
+               ? ngx_render_leniently(walk, header->at, header->value, AS_HEADER)
                : "";
 }
 
@@ -281,31 +336,25 @@ static const char *evaluate_header(struct walk *walk, const void *ctx)
 static void put_header(struct walk *walk, json_t *spec, struct added_header header, size_t later)
 {
     const struct nginx_directive *at = header.at;
-    json_int_t status = integer_at(spec, "respond.status") + integer_at(spec, "redirect.status");
+
     const char *name = ngx_lower(walk->config, WORD(at, 1));
-    if (among(name, "content-length connection keep-alive transfer-encoding upgrade alt-svc")) {
+    if (among(name, NGINX_FRAMING_HEADERS " alt-svc")) {
         return;
     }
     const char *if_absent = value_if_absent(walk, at);
     header.value = if_absent != NULL ? if_absent : header.value;
-    bool is_type = status != 0 && same(name, "content-type");
-    bool is_hsts = same(name, "strict-transport-security");
+    bool is_special =
+        same(name, NGINX_HSTS) || (local_status(spec) != 0 && same(name, "content-type"));
     size_t needed = json_array_size(value_at(spec, "headers.response")) + later;
-    size_t room = is_type || is_hsts || needed >= EDITS_MAX ? 0 : EDITS_MAX - needed;
+    size_t room = is_special || needed >= EDITS_MAX ? 0 : EDITS_MAX - needed;
     struct list values = ngx_header_values(walk, evaluate_header, &header, true, room);
     for (size_t i = 0; i < values.count; i++) {
-        const struct header_value *value = values.items[i];
-        if (*value->text == '\0' || same(value->text, "%{auth.header.set-cookie}")) {
-            continue;
-        }
-        if (is_type) {
-            put(json_object_get(spec, "respond"), "contentType",
-                value_at(spec, "respond.body") != NULL ? json_string(value->text) : NULL);
-        } else if (is_hsts) {
-            put_hsts(walk, spec, at, value->text);
-        } else {
-            add_header(spec, if_absent != NULL ? "SetIfAbsent" : "Add", WORD(at, 1), *value,
-                       at->words.count == 4, status, header.statuses);
+        struct header_value value = *(const struct header_value *)values.items[i];
+        value.text = ngx_one_line(walk->config, value.text);
+        if (!among(value.text, " %{auth.header.set-cookie}") &&
+            !ngx_put_special_header(walk, at, spec, name, value.text)) {
+            add_header(walk, at, spec, if_absent != NULL ? "SetIfAbsent" : "Add", WORD(at, 1),
+                       value, header.statuses);
         }
     }
 }
@@ -325,7 +374,7 @@ static bool put_header_by_status(struct walk *walk, json_t *spec, struct added_h
         (!IS_NAMED(config) && !walk->finished && ngx_can_delegate(walk, "as in version 0.3"))) {
         return false;
     }
-    json_int_t local = integer_at(spec, "respond.status") + integer_at(spec, "redirect.status");
+    json_int_t local = local_status(spec);
     json_t *ranges = KEEP(config, json_object()); /* by result */
     const char *current = "";
     for (int status = 100, first = 0; status <= 600; status++) {
@@ -355,10 +404,12 @@ void ngx_put_response_edits(struct walk *walk, json_t *spec, bool is_local)
 {
     if (!is_local) {
         report_filters(walk);
+    }
+    ngx_put_more_headers(walk, spec);
+    if (!is_local) {
         put_charset(walk, spec);
     }
-    put_expires(walk, spec,
-                integer_at(spec, "respond.status") + integer_at(spec, "redirect.status"));
+    put_expires(walk, spec);
     struct list blocks = ngx_header_blocks(walk);
     size_t later = 0;
     for (size_t i = 0; i < blocks.count; i++) {
@@ -459,11 +510,16 @@ void ngx_respond(struct walk *walk, const struct nginx_directive *at, long statu
     }
     json_t *respond = json_pack("{si}", "status", (int)status);
     put(walk->spec, "respond", respond);
-    text = text != NULL && status != 204 ? render_leniently(walk, at, text, AS_CONSTANT) : "";
+    text = text != NULL && status != 204 && status != 205 && status != 304
+               ? ngx_render_leniently(walk, at, text, AS_CONSTANT)
+               : "";
     if (*text != '\0') {
         put(respond, "body", json_string(text));
-        put(respond, "contentType",
-            json_string(ngx_content_type(walk->config, walk->scope, walk->uri.known)));
+        if (!ngx_is_valid(walk->config, IMPORT_STATUS, at, "respond", respond)) {
+            (void)json_object_del(respond, "body");
+        }
+        put_content_type(walk, at, respond,
+                         ngx_content_type(walk->config, walk->scope, walk->uri.known));
     }
     ngx_put_response_edits(walk, walk->spec, true);
 }
@@ -544,4 +600,7 @@ void ngx_redirect(struct walk *walk, const struct nginx_directive *at, long stat
     const char *origin = begins_with_slash(walk, at, first) ? ngx_origin(walk) : "";
     put(redirect, "url", json_sprintf("%s%s", origin, ngx_render(walk, at, whole, AS_URL)));
     put(redirect, "keepQuery", keeps_query ? json_true() : NULL);
+    if (strpbrk(text_at(redirect, "url"), "\r\n") != NULL) {
+        PROBLEM(walk, at, "the URL of the redirect has a line break");
+    }
 }

@@ -97,6 +97,7 @@ static void read_location(struct config *config, struct scope *parent,
                            : *modifier == '~'                            ? REGEX
                            : *modifier == '\0' && *location->name == '@' ? NAMED
                                                                          : BEGINS;
+    ngx_define_health_check(config, location);
     const char *key = TEXT(config, "location %d %s", location->comparison, location->name);
     if (!among(modifier, " = ~ ~* ^~")) {
         close_scope(config, parent, directive, "the location has an invalid modifier");
@@ -120,11 +121,31 @@ static void define(struct config *config, struct scope *scope,
     }
 }
 
+/* Some directives share one list, in which their order is kept. */
+static const char *list_of(const char *name)
+{
+    static const char *const lists[] = {"allow", "root", "more_set_headers",
+                                        "more_set_input_headers"};
+    int idx = draft_index(name, "deny alias more_clear_headers more_clear_input_headers");
+    return idx >= 0 ? lists[idx] : name;
+}
+
+/* Each entry of a long list can become a route for each name and port of its server. */
+static void allow_work(struct config *config, size_t entries)
+{
+    enum { ENTRY_WORK = 128 << 10, LIST_WORK_MAX = 1 << 30 };
+    size_t work = MIN(entries * ENTRY_WORK, LIST_WORK_MAX - config->list_work);
+    config->list_work += work;
+    config->draft.budget += config->draft.budget > 0 ? work : 0;
+}
+
 static void read_directive(struct config *config, struct scope *scope,
                            const struct nginx_directive *directive)
 {
     const char *name = WORD(directive, 0);
     bool in_server = scope->context == IN_SERVER;
+    allow_work(config,
+               same(name, "map") ? directive->children.count : among(name, "location rewrite"));
     if (same(name, "server")) {
         enum context context = scope->context == IN_HTTP ? IN_SERVER : IN_STREAM_SERVER;
         PUSH(config, &scope->servers, read_block(config, directive, scope, context));
@@ -141,12 +162,11 @@ static void read_directive(struct config *config, struct scope *scope,
         }
         PUSH(config, &scope->script, statement);
     } else {
-        const char *key = same(name, "deny") ? "allow" : same(name, "alias") ? "root" : name;
-        PUSH(config, draft_group(&config->draft, scope->settings, key), directive);
+        PUSH(config, draft_group(&config->draft, scope->settings, list_of(name)), directive);
     }
     if (same(name, "upstream")) {
         define(config, scope, directive, TEXT(config, "upstream %s", WORD(directive, 1)));
-    } else if (among(name, "map geo set set_escape_uri auth_request_set")) {
+    } else if (among(name, "map geo split_clients set set_escape_uri auth_request_set")) {
         define(config, scope, directive,
                directive->has_block ? LAST_WORD(directive) : WORD(directive, 1));
     } else if (among(name, "limit_req_zone limit_conn_zone")) {

@@ -127,14 +127,19 @@ static void set_query(struct walk *walk, struct list *value, bool drops)
     uri->query_dropped |= drops;
 }
 
-/* Returns whether the script goes on. */
-static bool rewrite(struct walk *walk, const struct nginx_directive *at)
+static bool rewrite_matches(struct walk *walk, const struct nginx_directive *at)
 {
     struct test test = {at, ON_PATH, .comparison = REGEX, .text = WORD(at, 1), .selects = true};
-    if (!ngx_holds(walk, &test)) {
+    bool holds = ngx_holds(walk, &test);
+    if (!holds) {
         memset((void *)walk->groups, 0, sizeof(walk->groups));
-        return true;
     }
+    return holds;
+}
+
+/* Applies a rewrite that has matched. Returns whether the script goes on. */
+static bool rewrite(struct walk *walk, const struct nginx_directive *at)
+{
     const char *target = WORD(at, 2);
     const char *flag = WORD(at, 3);
     size_t len = strlen(target);
@@ -202,7 +207,7 @@ static bool rewrites_raw_path(struct walk *walk, const struct scope *scope, size
 static void rewrite_raw_path(struct walk *walk, const struct nginx_directive *at)
 {
     struct test test = {at, ON_RAW_PATH, .text = ""};
-    if (!ngx_holds(walk, &test) || rewrite(walk, at)) {
+    if (!ngx_holds(walk, &test) || !rewrite_matches(walk, at) || rewrite(walk, at)) {
         ngx_respond(walk, at, 400, NULL);
     }
 }
@@ -248,20 +253,42 @@ static void run_set(struct walk *walk, const struct nginx_directive *at)
     }
 }
 
+/* Whether the statement is a rewrite that has no effect unless its expression matches. */
+static bool is_plain_rewrite(const struct walk *walk, const struct statement *statement)
+{
+    return same(WORD(statement->directive, 0), "rewrite") && walk->sign_in == NULL &&
+           !same(WORD(statement->directive, 1), "^");
+}
+
+static bool must_run(struct walk *walk, const void *item, UNUSED const void *ctx)
+{
+    const struct statement *statement = item;
+    return !is_plain_rewrite(walk, statement) || rewrite_matches(walk, statement->directive) ||
+           walk->problem != NULL;
+}
+
 /* Returns whether the script goes on after these statements. */
 static bool run_statements(struct walk *walk, const struct scope *scope)
 {
     bool goes_on = true;
     for (size_t i = 0; i < scope->script.count && goes_on; i++) {
+        struct list rest = {scope->script.items + i, scope->script.count - i};
+        size_t skipped = ngx_find_holding(walk, rest, must_run, NULL);
+        if (skipped == rest.count) {
+            break;
+        }
+        i += skipped;
         const struct statement *statement = scope->script.items[i];
         const struct nginx_directive *at = statement->directive;
-        if (same(WORD(at, 0), "rewrite") && walk->sign_in != NULL) {
+        if (is_plain_rewrite(walk, statement)) {
+            goes_on = walk->problem == NULL && rewrite(walk, at);
+        } else if (same(WORD(at, 0), "rewrite") && walk->sign_in != NULL) {
             PROBLEM(walk, at, "the location of a sign-in redirect cannot rewrite");
         } else if (same(WORD(at, 0), "rewrite") && rewrites_raw_path(walk, scope, i)) {
             rewrite_raw_path(walk, ((struct statement *)scope->script.items[i + 1])->directive);
             goes_on = false;
         } else if (same(WORD(at, 0), "rewrite")) {
-            goes_on = rewrite(walk, at);
+            goes_on = !rewrite_matches(walk, at) || rewrite(walk, at);
         } else if (among(WORD(at, 0), "set if") && ngx_defer(walk, statement)) {
             continue;
         } else if (among(WORD(at, 0), "set set_escape_uri")) {

@@ -67,18 +67,8 @@ void ngx_add_name(struct config *config, struct socket *socket, struct scope *se
 static const char *read_listen(struct config *config, const struct nginx_directive *listen,
                                struct socket *socket)
 {
-    for (size_t i = 2; i < listen->words.count; i++) {
-        const char *option = WORD(listen, i);
-        if (socket->udp && among(option, "udp ssl proxy_protocol quic http3")) {
-            if (!same(option, "udp")) {
-                return TEXT(config, "the parameter %s cannot be used with udp", option);
-            }
-        } else if (
-            !among(TEXT(config, "%.*s", (int)strcspn(option, "="), option),
-                   "default_server default ssl http2 spdy quic http3 proxy_protocol reuseport bind "
-                   "deferred backlog rcvbuf sndbuf ipv6only so_keepalive fastopen accept_filter")) {
-            return TEXT(config, "the parameter %s is not supported", option);
-        }
+    if (ngx_has_word(listen, 2, socket->udp ? "ssl proxy_protocol quic http3" : "udp")) {
+        return "udp needs the stream block, and cannot be used with ssl, proxy_protocol or quic";
     }
     const char *text = WORD(listen, 1);
     const char *colon = strrchr(text, ':');
@@ -108,6 +98,19 @@ static const char *read_listen(struct config *config, const struct nginx_directi
     return NULL;
 }
 
+static bool has_tcp_twin(struct config *config, const struct scope *server,
+                         const struct socket *quic)
+{
+    struct list listens = ngx_own(server, "listen");
+    bool found = false;
+    for (size_t i = 0; i < listens.count && !found && draft_spend(&config->draft, 8); i++) {
+        struct socket other = {0};
+        found = !ngx_has_word(listens.items[i], 2, "quic http3") &&
+                read_listen(config, listens.items[i], &other) == NULL && other.port == quic->port;
+    }
+    return found;
+}
+
 struct socket_index {
     struct list all;
     json_t *by_key;
@@ -135,9 +138,11 @@ static void add_server(struct config *config, struct socket_index *index, struct
         return;
     }
     if (ngx_has_word(listen, 2, "quic http3")) {
-        DIFFERS(config, IMPORT_PROTOCOL, listen,
-                "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port%s",
-                config->import->is_strict ? ", and remove this line" : "");
+        import_need_setting(config->import, listen->place, "tls.http3", "true");
+        if (!has_tcp_twin(config, server, &read)) {
+            DIFFERS(config, IMPORT_LISTENERS, listen,
+                    "HTTP/3 is served only on a port that also has listen ... ssl");
+        }
         return;
     }
     if (json_object_get(index->joined, key_of(config, read.address, &read)) != NULL) {

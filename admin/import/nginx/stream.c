@@ -22,10 +22,14 @@ static void put_flows(struct walk *walk, json_t *spec)
     (void)json_object_del(spec, "rateLimits");
     put(spec, "limits", json_object_size(limits) > 0 ? json_incref(limits) : NULL);
     put(spec, "idleTimeout",
-        ngx_duration(ngx_milliseconds(ngx_value(server, "proxy_timeout", "10m"))));
+        ngx_clamp_duration(walk->config, IMPORT_TIMEOUTS, ngx_setting(server, "proxy_timeout"),
+                           ngx_milliseconds(ngx_value(server, "proxy_timeout", "10m")), "100ms",
+                           "1d"));
     const struct nginx_directive *responses = ngx_setting(server, "proxy_responses");
     if (responses != NULL) {
-        put(spec, "responses", json_integer(draft_number(WORD(responses, 1))));
+        put(spec, "responses",
+            json_integer(ngx_clamp(walk->config, IMPORT_LIMITS, responses,
+                                   draft_number(WORD(responses, 1)), 0, 1000)));
     }
     if (ngx_is_on(server, "proxy_protocol", false) || ngx_is_on(server, "proxy_ssl", false)) {
         PROBLEM(walk, walk->socket->directive, "UDP has no proxy_protocol and no proxy_ssl");
@@ -104,8 +108,8 @@ static json_t *with_target(struct walk *walk, const struct nginx_directive *at, 
     }
     put(backend, "proxyProtocol",
         ngx_is_on(server, "proxy_protocol", false) ? json_string("V1") : NULL);
-    if (ngx_has_unix_socket(config, server, target)) {
-        PROBLEM(walk, at, "Skein connects to no Unix socket");
+    if ((walk->socket->udp || host != NULL) && ngx_has_unix_socket(config, server, target)) {
+        PROBLEM(walk, at, "a Unix socket cannot be used with udp or $server_port");
     } else if (strchr(target, ':') == NULL &&
                draft_find(server->definitions,
                           ngx_lower(config, TEXT(config, "upstream %s", target))) == NULL) {

@@ -78,6 +78,10 @@ const char *nginx_scan_variable(const char **cursor, size_t *ret_len);
 /* parse.c: both return -1 for an invalid text. */
 long long ngx_milliseconds(const char *text);
 long long ngx_bytes(const char *text);
+/* parse.c: the Cache-Control for the time of `expires` as a new string, or NULL. */
+json_t *nginx_cache_control(const char *time);
+/* parse.c: divides the "Name: value" or "Name" of more_set_headers. Returns the value. */
+const char *nginx_split_header(const char *text, size_t *ret_name_len);
 
 /* The syntax of a field, and the parts that it can express. */
 enum form { AS_CONSTANT, AS_TEST, AS_HEADER, AS_URL, AS_LOCATION, AS_PATH };

@@ -68,6 +68,12 @@ static const char *emit_certificate(struct config *config, const struct scope *s
                         : NULL;
 }
 
+/* OpenSSL builds no longer chain than the largest value of verifyDepth by default. */
+static int read_depth(const struct scope *scope, const char *name)
+{
+    return (int)MIN(draft_number(ngx_value(scope, name, "1")), 100);
+}
+
 static json_t *read_client_auth(struct config *config, const struct scope *server,
                                 const struct nginx_directive *verify)
 {
@@ -86,7 +92,7 @@ static json_t *read_client_auth(struct config *config, const struct scope *serve
     }
     return json_pack("{ss ss* ss* si}", "policy", policies[policy], "ca", *ca != '\0' ? ca : NULL,
                      "crl", crl != NULL ? revoked : NULL, "verifyDepth",
-                     (int)draft_number(ngx_value(server, "ssl_verify_depth", "1")));
+                     read_depth(server, "ssl_verify_depth"));
 }
 
 bool ngx_knows_tls_command(const struct nginx_directive *command)
@@ -234,8 +240,7 @@ json_t *ngx_backend_tls(struct config *config, const struct scope *scope, const 
             put(tls, "ca", json_string(ca));
         }
         put(tls, "verifyDepth",
-            json_integer(
-                draft_number(ngx_value(scope, TEXT(config, "%s_ssl_verify_depth", module), "1"))));
+            json_integer(read_depth(scope, TEXT(config, "%s_ssl_verify_depth", module))));
     } else {
         put(tls, "verify", json_string("Skip"));
     }

@@ -3,8 +3,12 @@
  */
 #include "admin/import/nginx/config.h"
 
+#include "node/base/socket_path.h"
+#include "proto/validate/checks.h"
+
 enum {
-    WEIGHT_MAX = 256,
+    FAILURES_MAX = 10000,
+    CONNECTIONS_MAX = 1000000,
     ATTEMPTS_MAX = 8,
     NAMESERVERS_MAX = 8,
     NO_RETRY_BUDGET = 100 * ATTEMPTS_MAX
@@ -39,9 +43,19 @@ bool ngx_has_unix_socket(struct config *config, const struct scope *scope, const
     return found;
 }
 
-static json_t *add_endpoint(struct config *config, json_t *spec, const struct nginx_directive *at,
-                            const char *address, const char *port)
+void ngx_note_socket(struct config *config, const struct nginx_directive *at, const char *path)
 {
+    DIFFERS(config, IMPORT_SETTINGS, at,
+            "required setting: node.socketFolders of each node must allow the folder %.*s",
+            (int)MAX(strrchr(path, '/') - path, 1), path);
+}
+
+static const char *read_address(struct config *config, const struct nginx_directive *at,
+                                const char *address, const char *port)
+{
+    if (after(address, SOCKET_SCHEME) != NULL) {
+        return address;
+    }
     const char *bracket = strrchr(address, ']');
     bool has_port = strchr(bracket != NULL ? bracket : address, ':') != NULL;
     address = ngx_lower(config, has_port ? address : TEXT(config, "%s:%s", address, port));
@@ -53,6 +67,23 @@ static json_t *add_endpoint(struct config *config, json_t *spec, const struct ng
     if (after(address, "127.") != NULL || after(address, "localhost:") != NULL ||
         after(address, "[::1]") != NULL) {
         NOTE(config, at, "%s is on each node's own machine", address);
+    }
+    return address;
+}
+
+/* Returns NULL after an error. */
+static json_t *add_endpoint(struct config *config, json_t *spec, const struct nginx_directive *at,
+                            const char *text, const char *port)
+{
+    const char *address = read_address(config, at, text, port);
+    char canonical[ENDPOINT_ADDRESS_MAX];
+    struct err_info err;
+    if (backend_address_canonical(address, canonical, &err) != RC_OK) {
+        LOST(config, at, "%s; its traffic is refused", err.text);
+        return NULL;
+    }
+    if (socket_path_of(canonical) != NULL) {
+        ngx_note_socket(config, at, socket_path_of(canonical));
     }
     json_t *endpoints = draft_array(spec, "endpoints");
     (void)draft_spend(&config->draft, 256 + (8 * json_array_size(endpoints)));
@@ -86,10 +117,14 @@ static bool put_shared(struct config *config, json_t *spec, const struct nginx_d
     json_t *own = KEEP(config, json_object());
     if (failures > 0 && window > 0) {
         put(own, "passiveCheck",
-            json_pack("{si so so si}", "failures", (int)failures, "window", ngx_duration(window),
-                      "eject", ngx_duration(window), "maxEjectedPercent", 100));
+            json_pack("{sI so so si}", "failures",
+                      ngx_clamp(config, IMPORT_HEALTH, line, failures, 1, FAILURES_MAX), "window",
+                      ngx_clamp_duration(config, IMPORT_HEALTH, line, window, "100ms", "1h"),
+                      "eject",
+                      ngx_clamp_duration(config, IMPORT_HEALTH, line, window, "100ms", "1d"),
+                      "maxEjectedPercent", 100));
         json_t *check = json_object_get(own, "passiveCheck");
-        put(check, "maxEject", ngx_duration(window));
+        put(check, "maxEject", json_incref(json_object_get(check, "eject")));
         put(check, "probation", json_true());
         /* A status counts only where proxy_next_upstream retries it. */
         if (!among(text_at(spec, "protocol"), "Tcp Udp")) {
@@ -99,10 +134,18 @@ static bool put_shared(struct config *config, json_t *spec, const struct nginx_d
     }
     if (connections > 0) {
         put(own, "limits",
-            json_pack("{si}",
-                      text_at_is(spec, "protocol", "Http2") ? "requestsPerEndpoint"
-                                                            : "connectionsPerEndpoint",
-                      (int)connections));
+            json_pack(
+                "{si}",
+                text_at_is(spec, "protocol", "Http2") ? "requestsPerEndpoint"
+                                                      : "connectionsPerEndpoint",
+                (int)ngx_clamp(config, IMPORT_LIMITS, line, connections, 1, CONNECTIONS_MAX)));
+    }
+    long long ramp = ngx_milliseconds(option_or(line, "slow_start=", "0"));
+    if (ramp != 0) {
+        put(spec, "slowStart",
+            ngx_clamp_duration(config, IMPORT_BALANCING, line, ramp, "1ms", "1h"));
+        DIFFERS(config, IMPORT_APPROXIMATION, line,
+                "slow_start applies to all servers of the upstream");
     }
     const json_t *shared = json_object_get(spec, "shared");
     if (!ngx_has_word(line, 2, "backup down") && shared == NULL) {
@@ -116,15 +159,10 @@ static bool put_shared(struct config *config, json_t *spec, const struct nginx_d
 
 static bool read_server(struct config *config, json_t *spec, const struct nginx_directive *line)
 {
-    for (size_t i = 2; i < line->words.count; i++) {
-        const char *option = WORD(line, i);
-        if (!among(TEXT(config, "%.*s", (int)strcspn(option, "="), option),
-                   "weight max_fails fail_timeout max_conns backup down resolve")) {
-            LOST(config, line, "the server parameter %s is not supported", option);
-            return false;
-        }
-    }
     json_t *endpoint = add_endpoint(config, spec, line, WORD(line, 1), "80");
+    if (endpoint == NULL) {
+        return false;
+    }
     long weight = draft_number(option_or(line, "weight=", "1"));
     if (weight < 1) {
         LOST(config, line, "the weight must be a positive number");
@@ -236,19 +274,44 @@ static void put_overflow(struct config *config, json_t *spec,
     }
 }
 
+static void put_sticky(struct config *config, json_t *route, const struct nginx_directive *line)
+{
+    static const char *const same_sites[] = {"Lax", "Lax", "Strict", "None"};
+    json_t *sticky = json_pack(
+        "{ss ss* sb ss}", "cookie", WORD(line, 2), "path", ngx_option(line, "path="), "secure",
+        ngx_has_word(line, 3, "secure"), "sameSite",
+        same_sites[1 + draft_index(option_or(line, "samesite=", "lax"), "lax strict none")]);
+    const char *expires = ngx_option(line, "expires=");
+    if (expires != NULL) {
+        long long ms = ngx_milliseconds(same(expires, "max") ? "400d" : expires);
+        put(sticky, "maxAge",
+            ngx_clamp_duration(config, IMPORT_APPROXIMATION, line, ms, "1s", "400d"));
+    }
+    if (ngx_is_valid(config, IMPORT_BALANCING, line, "sticky", KEEP(config, sticky))) {
+        DIFFERS(config, IMPORT_APPROXIMATION, line,
+                "the cookie has another value than nginx's, and always HttpOnly and SameSite");
+        put(route, "sticky", json_incref(sticky));
+    }
+}
+
 static bool read_upstream(struct config *config, const struct scope *scope, json_t *spec,
-                          const struct nginx_directive *upstream)
+                          json_t *route, const struct nginx_directive *upstream)
 {
     bool valid = true;
     for (size_t i = 0; i < upstream->children.count && config->draft.budget > 0; i++) {
         const struct nginx_directive *line = upstream->children.items[i];
         const char *name = WORD(line, 0);
         int method = draft_index(name, "least_conn ip_hash random");
-        if (same(name, "server")) {
+        if (!ngx_check_words(config, line)) {
+            valid = false;
+        } else if (same(name, "server")) {
             valid &= read_server(config, spec, line);
-        } else if (same(name, "hash") && among(WORD(line, 2), " consistent")) {
+        } else if (same(name, "hash")) {
             valid &= read_hash(config, scope, spec, line);
-        } else if (method >= 0 && (line->words.count == 1 || same(WORD(line, 1), "two"))) {
+        } else if (same(name, "sticky") && same(WORD(line, 1), "cookie") &&
+                   scope->context != IN_STREAM_SERVER) {
+            put_sticky(config, route, line);
+        } else if (method >= 0) {
             put(spec, "balance",
                 json_string((const char *[]){"LeastConn", "Source", "Random"}[method]));
         } else if ((line->words.count > 4 && !same(name, "resolver")) || line->has_block ||
@@ -293,8 +356,7 @@ static const struct nginx_directive *retry_setting(struct config *config, const 
     return ngx_setting(scope, TEXT(config, "%s_next_upstream%s", module, suffix));
 }
 
-static void put_retried_failures(struct config *config, json_t *retries,
-                                 const struct nginx_directive *next)
+static void put_retried_failures(json_t *retries, const struct nginx_directive *next)
 {
     json_t *on = draft_array(retries, "on");
     if (next == NULL || ngx_has_word(next, 1, "error")) {
@@ -309,12 +371,9 @@ static void put_retried_failures(struct config *config, json_t *retries,
     }
     for (size_t i = 1; next != NULL && i < next->words.count; i++) {
         const char *status = after(WORD(next, i), "http_");
-        if (status != NULL) {
+        if (status != NULL && among(status, "500 502 503 504 403 404 429")) {
             (void)json_array_append_new(draft_array(retries, "statuses"),
                                         json_integer(draft_number(status)));
-        } else if (!among(WORD(next, i), "error timeout invalid_header non_idempotent updating")) {
-            DIFFERS(config, IMPORT_RETRIES, next, "%s has the invalid value %s", WORD(next, 0),
-                    WORD(next, i));
         }
     }
     if (json_object_get(retries, "statuses") != NULL) {
@@ -333,7 +392,8 @@ static bool has_dns_name(const json_t *spec)
     for (size_t i = 0; i < json_array_size(endpoints); i++) {
         const char *address = text_at(json_array_get(endpoints, i), "address");
         struct addr addr;
-        found |= after(address, "localhost:") == NULL && addr_parse(address, &addr, NULL) != RC_OK;
+        found |= after(address, "localhost:") == NULL && socket_path_of(address) == NULL &&
+                 addr_parse(address, &addr, NULL) != RC_OK;
     }
     return found;
 }
@@ -359,7 +419,7 @@ static json_t *read_retries(struct config *config, const struct scope *scope,
     size_t attempts = MIN(tries > 0 ? MIN(servers, (size_t)tries) : servers, ATTEMPTS_MAX + 1) - 1;
     json_t *retries = json_pack("{si}", "attempts", (int)attempts);
     if (scope->context != IN_STREAM_SERVER) {
-        put_retried_failures(config, retries, next);
+        put_retried_failures(retries, next);
         put(retries, "backoff", repeats ? json_string("1ms") : NULL);
     }
     put(retries, "budgetPercent", json_integer(NO_RETRY_BUDGET));
@@ -416,18 +476,59 @@ static void put_resolver(struct config *config, json_t *spec,
     }
 }
 
+void ngx_define_health_check(struct config *config, const struct scope *location)
+{
+    struct list checks = ngx_own(location, "health_check");
+    const char *host = strstr(ngx_value(location, "proxy_pass", ""), "://");
+    host = host != NULL ? host + strlen("://") : "$";
+    const char *key = ngx_lower(config, TEXT(config, "check %.*s", (int)strcspn(host, "/"), host));
+    for (size_t i = 0; i < checks.count; i++) {
+        const struct nginx_directive *at = checks.items[i];
+        if (strchr(key, '$') != NULL || draft_find(location->definitions, key) != NULL) {
+            DIFFERS(config, IMPORT_HEALTH, at,
+                    "health_check is left out: it needs a fixed proxy_pass, and an upstream can "
+                    "have one");
+        } else {
+            draft_map_set(location->definitions, key, at);
+        }
+    }
+}
+
+static void put_health_check(struct config *config, const struct scope *scope, const char *target,
+                             json_t *spec)
+{
+    const struct nginx_directive *at =
+        draft_find(scope->definitions, ngx_lower(config, TEXT(config, "check %s", target)));
+    if (at == NULL) {
+        return;
+    }
+    long long interval = ngx_milliseconds(option_or(at, "interval=", "5s"));
+    long fails = draft_number(option_or(at, "fails=", "1"));
+    long passes = draft_number(option_or(at, "passes=", "1"));
+    json_t *check = json_pack(
+        "{ss ss ss so sI sI}", "type", "Http", "host", target, "path", option_or(at, "uri=", "/"),
+        "interval", ngx_clamp_duration(config, IMPORT_HEALTH, at, interval, "100ms", "1d"), "fall",
+        ngx_clamp(config, IMPORT_HEALTH, at, fails, 1, 100), "rise",
+        ngx_clamp(config, IMPORT_HEALTH, at, passes, 1, 100));
+    const char *port = ngx_option(at, "port=");
+    put(check, "port", port != NULL ? json_integer(draft_number(port)) : NULL);
+    put(spec, "healthCheck", check);
+    DIFFERS(config, IMPORT_APPROXIMATION, at,
+            "a probe has the Host %s, and no header of proxy_set_header", target);
+}
+
 const char *ngx_emit_backend(struct config *config, const struct scope *scope,
                              const struct nginx_directive *at, const char *target, json_t *spec,
                              json_t *route)
 {
     const struct nginx_directive *upstream = find_upstream(config, scope, target);
     put(spec, "balance", json_string("RoundRobin"));
-    if (upstream == NULL) {
-        (void)add_endpoint(config, spec, at, target,
-                           json_object_get(spec, "tls") != NULL ? "443" : "80");
-    } else if (!read_upstream(config, scope, spec, upstream)) {
+    const char *port = json_object_get(spec, "tls") != NULL ? "443" : "80";
+    if (upstream != NULL ? !read_upstream(config, scope, spec, route, upstream)
+                         : add_endpoint(config, spec, at, target, port) == NULL) {
         return NULL;
     }
+    put_health_check(config, scope, target, spec);
     if (has_dns_name(spec)) {
         put_resolver(config, spec, find_resolver(config, scope, at, upstream));
     }

@@ -226,8 +226,11 @@ static const struct table *read_table(struct config *config, const struct scope 
     return table;
 }
 
-static bool entry_matches(struct walk *walk, const struct test *subject, const struct entry *entry)
+/* The `ctx` is a test with the subject. */
+static bool entry_matches(struct walk *walk, const void *item, const void *ctx)
 {
+    const struct entry *entry = item;
+    const struct test *subject = ctx;
     struct test test = entry->test;
     test.subject = subject->subject;
     test.value = subject->value;
@@ -257,13 +260,11 @@ static struct list look_up_table(struct walk *walk, const struct nginx_directive
     } else {
         (void)ngx_knows_client(walk, block);
     }
-    const struct nginx_directive *found = NULL;
-    for (size_t i = 0; i < table->entries.count && found == NULL && walk->config->draft.budget > 0;
-         i++) {
-        const struct entry *entry = table->entries.items[i];
-        found = entry_matches(walk, &test, entry) ? entry->test.at : NULL;
+    size_t idx = ngx_find_holding(walk, table->entries, entry_matches, &test);
+    const struct nginx_directive *found = table->otherwise;
+    if (idx < table->entries.count) {
+        found = ((const struct entry *)table->entries.items[idx])->test.at;
     }
-    found = found != NULL ? found : table->otherwise;
     return is_geo ? literal(walk, WORD(found, 1)) : ngx_expand(walk, found, WORD(found, 1));
 }
 
@@ -301,6 +302,10 @@ static struct list request_header(struct walk *walk, const char *name)
     if (walk->snippet != NULL) {
         return single(walk, VARIABLE,
                       TEXT(config, "%%{request.header.%s}", with_hyphens(config, name)), NULL);
+    }
+    if (ngx_is_edited_input(walk, with_hyphens(config, name))) {
+        return single(walk, UNKNOWN, TEXT(config, "$http_%s after it has been changed", name),
+                      NULL);
     }
     if (among(name, "keep_alive skein_forwarded")) { /* nodes replace these */
         return single(walk, UNKNOWN, TEXT(config, "$http_%s", name), NULL);
@@ -477,6 +482,14 @@ struct list ngx_variable(struct walk *walk, const struct nginx_directive *at, co
     }
     const struct nginx_directive *definition =
         draft_find(walk->server->definitions, TEXT(config, "$%s", lower));
+    if (same(WORD(definition, 0), "split_clients")) { /* see targets.c */
+        return single(walk, UNKNOWN, "split_clients, except to choose the host of proxy_pass",
+                      NULL);
+    }
+    if (definition == NULL && after(lower, "cookie_") != NULL &&
+        ngx_is_edited_input(walk, "cookie")) {
+        return request_header(walk, "cookie");
+    }
     if (definition == NULL && after(lower, "cookie_") != NULL) {
         return single(walk, VARIABLE,
                       TEXT(config, "%%{request.cookie.%s:nginx}", name + strlen("cookie_")), NULL);

@@ -43,11 +43,17 @@ static bool matches(struct walk *walk, const struct scope *location)
     return location->comparison != NAMED && ngx_holds(walk, &test);
 }
 
+static bool matches_exactly(struct walk *walk, const void *item, UNUSED const void *ctx)
+{
+    const struct scope *location = item;
+    return location->comparison == EQUALS && matches(walk, location);
+}
+
 /* Works out, once, what the search needs to know about each exact and prefix location. */
 static void prepare_search(struct config *config, const struct scope *parent)
 {
     struct list literals = parent->literals;
-    for (size_t i = 0; i < literals.count && draft_spend(&config->draft, literals.count / 8); i++) {
+    for (size_t i = 0; i < literals.count && config->draft.budget > 0; i++) {
         struct scope *location = literals.items[i];
         if (location->is_prepared) {
             return;
@@ -59,13 +65,16 @@ static void prepare_search(struct config *config, const struct scope *parent)
              strstr(WORD(ngx_find_files(location), 0), "_pass") != NULL) &&
             ngx_own(parent, TEXT(config, "location %d %s", BEGINS, shorter)).count == 0) {
             /* The redirect has the headers of the exact location of that name, if there is one. */
+            (void)draft_spend(&config->draft, i / 8);
             for (size_t j = 0; j <= i; j++) {
                 struct scope *twin = literals.items[j];
                 twin->without_slash =
                     same(twin->name, location->name) ? shorter : twin->without_slash;
             }
         }
-        for (size_t j = i; j < literals.count; j++) {
+        (void)draft_spend(&config->draft,
+                          location->comparison == BEGINS ? (literals.count - i) / 8 : 0);
+        for (size_t j = i; location->comparison == BEGINS && j < literals.count; j++) {
             const struct scope *other = literals.items[j];
             location->precedes_expressions |=
                 (other->stops_search || other->literals.count + other->locations.count > 0) &&
@@ -91,12 +100,15 @@ static enum search search(struct walk *walk, const struct scope *parent)
     struct list literals = parent->literals;
     enum search result = NOT_FOUND;
     prepare_search(walk->config, parent);
-    for (size_t i = 0; i < 2 * literals.count; i++) {
-        struct scope *location = literals.items[i < literals.count ? i : i - literals.count];
-        if (i < literals.count ? location->comparison == EQUALS && matches(walk, location)
-                               : lacks_slash(walk, location)) {
-            walk->scope = location;
-            return i < literals.count ? FOUND : NEEDS_SLASH;
+    size_t exact = ngx_find_holding(walk, literals, matches_exactly, NULL);
+    if (exact < literals.count) {
+        walk->scope = literals.items[exact];
+        return FOUND;
+    }
+    for (size_t i = 0; i < literals.count; i++) {
+        if (lacks_slash(walk, literals.items[i])) {
+            walk->scope = literals.items[i];
+            return NEEDS_SLASH;
         }
     }
     bool has_expressions = parent->locations.count > 0;
@@ -221,7 +233,7 @@ static void try_proxy(struct walk *walk, const struct nginx_directive *pass)
         ngx_put_error_pages(walk, pass);
     }
     if (walk->needs_nginx == NULL && pass != NULL) {
-        ngx_put_proxy(walk, pass, walk->spec);
+        ngx_put_targets(walk, pass);
     }
     if (before.problem == NULL && pass != NULL && ngx_can_delegate(walk, walk->problem)) {
         NOTE(walk->config, walk->problem_at, "%s, so the remaining nginx serves these requests",
@@ -236,6 +248,7 @@ static void try_proxy(struct walk *walk, const struct nginx_directive *pass)
 
 static void serve(struct walk *walk)
 {
+    ngx_read_input_edits(walk);
     if (!ngx_put_access(walk)) {
         walk->needs_nginx = NULL;
         ngx_respond(walk, ngx_setting(walk->scope, "allow"), 403, NULL);
@@ -307,6 +320,13 @@ void ngx_walk(struct walk *walk)
             walk->needs_nginx = NULL;
             ngx_respond(walk, walk->at, 500, NULL);
             return;
+        }
+        const struct nginx_directive *edit = ngx_setting(walk->scope, "more_set_input_headers");
+        if (edit != ngx_setting(walk->server, "more_set_input_headers")) {
+            PROBLEM(walk, edit, "%s cannot be in a location that passes requests on to another",
+                    WORD(edit, 0));
+        } else if (cycles > 0) {
+            ngx_read_input_edits(walk); /* the next location sees the changed headers */
         }
         enter_location(walk);
         if (!is_over(walk) && walk->jump == NULL && walk->scope != walk->server) {

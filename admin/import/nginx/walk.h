@@ -18,6 +18,11 @@
 
 enum { GROUPS_MAX = 10, EDITS_MAX = 64 };
 
+#define NGINX_TARGET_FIELDS "rewrite.replacePath rewrite.replacePrefix rewrite.query"
+#define NGINX_HSTS          "strict-transport-security"
+/* Skein writes or removes these headers of a response itself. */
+#define NGINX_FRAMING_HEADERS "content-length connection keep-alive transfer-encoding upgrade"
+
 /* An entry of match.paths. */
 struct step {
     const char *match;
@@ -128,6 +133,7 @@ struct walk {
     long long body_limit;
     const char *proxy_host;
     const char *cache_key;    /* the zone and the parts of proxy_cache_key, or NULL */
+    json_t *input_edits;      /* of more_set_input_headers, or NULL */
     json_t *client_source;    /* the route's clientAddress, or NULL */
     const char *client_doubt; /* why the client's address cannot be used, or NULL */
 
@@ -154,6 +160,15 @@ struct result {
 };
 struct walk ngx_new_walk(struct config *config, const struct socket *socket, const char *host);
 struct list ngx_cases(struct config *config, const struct socket *socket, const char *host);
+/* `paths` is a list with spaces. */
+bool ngx_have_same_fields(struct config *config, const json_t *one, const json_t *other,
+                          const char *paths);
+/* Returns the index of the first item for which `holds` is true, or their count. It may make one
+ * test for each item. A later walk skips the items that have failed, so long lists take linear
+ * time. */
+size_t ngx_find_holding(struct walk *walk, struct list items,
+                        bool (*holds)(struct walk *walk, const void *item, const void *ctx),
+                        const void *ctx);
 /* A NULL text sets no problem. */
 void ngx_set_problem(struct walk *walk, const struct nginx_directive *at, const char *text);
 bool ngx_holds(struct walk *walk, const struct test *test);
@@ -239,6 +254,9 @@ void ngx_put_limits(struct walk *walk, json_t *spec);
 const struct nginx_directive *ngx_find_pass(const struct scope *scope);
 bool ngx_passes_to_socket(struct walk *walk, const struct nginx_directive *pass);
 void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t *spec);
+/* Takes the reference to the edit. */
+void ngx_add_request_edit(struct walk *walk, const struct nginx_directive *at, json_t *edits,
+                          json_t *edit);
 void ngx_put_subrequest(struct walk *walk, const struct nginx_directive *pass, json_t *forward);
 json_t *ngx_timeout(const struct scope *scope, const char *name,
                     const char *other); /* the longer */
@@ -257,6 +275,27 @@ void ngx_redirect(struct walk *walk, const struct nginx_directive *at, long stat
 const char *ngx_content_type(struct config *config, const struct scope *scope, const char *path);
 const char *ngx_origin(struct walk *walk); /* what nginx puts before a relative Location */
 void ngx_put_response_edits(struct walk *walk, json_t *spec, bool is_local);
+/* Takes the reference to the edit. */
+void ngx_add_response_edit(struct walk *walk, const struct nginx_directive *at, json_t *spec,
+                           json_t *edit);
+/* Sets Strict-Transport-Security, or the Content-Type of a local response. Returns false for a
+ * header that needs an edit. */
+bool ngx_put_special_header(struct walk *walk, const struct nginx_directive *at, json_t *spec,
+                            const char *name, const char *value);
+/* `at` removes the endpoint's Strict-Transport-Security, or is NULL. */
+void ngx_check_hidden_hsts(struct walk *walk, const struct nginx_directive *at, const json_t *spec);
+/* A response that lacks a header is an error, but no reason to refuse the request. */
+const char *ngx_render_leniently(struct walk *walk, const struct nginx_directive *at,
+                                 const char *text, enum form form);
+
+/* more_headers.c: the directives of the module headers-more. */
+void ngx_put_more_headers(struct walk *walk, json_t *spec);
+void ngx_read_input_edits(struct walk *walk); /* sets walk.input_edits */
+bool ngx_is_edited_input(struct walk *walk, const char *header);
+
+/* targets.c: runs ngx_put_proxy for walk.spec, with the shares of split_clients and with mirrors.
+ */
+void ngx_put_targets(struct walk *walk, const struct nginx_directive *pass);
 
 /* error_pages.c: the return directive that is all that a location does, or NULL. */
 const struct nginx_directive *ngx_only_return(const struct scope *location);

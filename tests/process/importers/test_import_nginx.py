@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import socket
 import ssl
 
@@ -478,7 +479,7 @@ def test_a_missing_ca_or_password_file_keeps_the_server_closed():
 def test_the_number_of_cases_is_limited():
     flags = "".join(f"if ($http_x{i}) {{ set $v ${{v}}{i}; }}" for i in range(40))
     routes, errors = specs(f"server {{ location / {{ {flags} return 200 $v; }} }}", code=1)
-    assert routes == [] and "too many cases" in errors
+    assert routes == [] and re.search(r":1: error: .* too many cases: .* limit of \d+ MiB", errors)
 
 
 @pytest.mark.timing

@@ -30,6 +30,7 @@ DEFAULT_SEEDS = "0-999" if os.environ.get("SKEIN_LONG") else sized("0-2", "0-23"
 FIRST, _, LAST = os.environ.get("SKEIN_SEED", DEFAULT_SEEDS).partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 REQUESTS = 30
+KINDS = "access,argument,balancing,cache,certificate,dns,error-page,headers,limits,listeners,retries,routing,status,tls"
 REMAINDER = "127.0.0.77"
 IGNORED_HEADERS = ("connection", "keep-alive", "content-length", "transfer-encoding", "date", "server", "skein-hops")
 PAGE_HEADERS = re.compile(r"x-.*|location|strict-transport-security|access-control-.*")
@@ -134,6 +135,10 @@ def is_acceptable(text, result, request, real, ours):
     return all(is_tolerated_part(text, result, request, ours, *item) for item in differences(real, ours).items())
 
 
+def without_annotations(result):
+    return [(item["kind"], item["metadata"]["name"], item["spec"]) for item in json.loads(result.stdout or "[]")]
+
+
 class Comparison:
     def __init__(self, site):
         self.site = site
@@ -179,12 +184,16 @@ class Comparison:
         real = [free_port() for _ in config.sockets]
         ours = [site.ports[item.tls] if item.main else free_port() for item in config.sockets]
         written = [(80, 443)[item.tls] if item.main else port for item, port in zip(config.sockets, ours)]
-        result = skeinctl("import", "-f", str(self.write("import.conf", self.fill(config, written))), "-o", "json",
-                          *["--files-from", REMAINDER] * config.files_from, *options)
+        command = ("import", "-f", str(self.write("import.conf", self.fill(config, written))), "-o", "json",
+                   *["--files-from", REMAINDER] * config.files_from, *options)
+        result = skeinctl(*command)
         assert result.returncode in (0, 1), result.stderr
         path = self.write("nginx.conf", self.fill(config, real), OWN_FOLDERS)
         if NGINX.check(path).returncode != 0:
             return "invalid"
+        strict, accepting = skeinctl(*command, "--strict"), skeinctl(*command, "--accept", KINDS)
+        assert without_annotations(strict) == without_annotations(accepting)
+        assert "is left out: spec" not in result.stderr + strict.stderr
         objects = json.loads(result.stdout or "[]")
         with (NGINX.running(path, real), self.remainder(config, ours),
               site.applied(result.stdout) if objects else contextlib.nullcontext()):

@@ -330,7 +330,7 @@ def test_what_needs_a_remaining_nginx(text, code):
 @pytest.mark.parametrize("text", [
     "ssl_conf_command VerifyMode Require;", "ssl_conf_command Options UnsafeLegacyRenegotiation;", "auth_delay 1s;",
     "resolver dns.test;", "proxy_next_upstream eror;", "proxy_cookie_flags ~[^a] secure;", "set $limit_rate 1k;",
-    "location /.well-known/acme-challenge/ { root /srv; }", "client_header_timeout 30s;", "listen 443 quic;"])
+    "location /.well-known/acme-challenge/ { root /srv; }", "listen 443 quic;"])
 def test_what_cannot_be_kept_is_an_error(text):
     specs(f"server {{ {text} location / {{ set $to app; proxy_pass http://$to; }} }}", "Route", code=1)
 

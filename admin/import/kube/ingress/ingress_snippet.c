@@ -194,12 +194,9 @@ static bool add_edit(struct source *source, json_t *policy, struct nginx_edit ed
 /* Records the Cache-Control of `expires`. */
 static bool read_expires(const char *text, json_t *policy)
 {
-    long long ms = ngx_milliseconds(text_is(text, "max") ? "10y" : text + (*text == '+'));
-    bool is_past = text_is(text, "epoch") || *text == '-';
-    kube_set(policy, "expires", ms >= 0 ? json_sprintf("max-age=%lld", ms / 1000) : NULL);
-    kube_set(policy, "expires",
-             is_past || text_is(text, "off") ? json_string(is_past ? "no-cache" : "") : NULL);
-    return ms >= 0 || is_past || text_is(text, "off");
+    json_t *value = text_is(text, "off") ? json_string("") : nginx_cache_control(text);
+    kube_set(policy, "expires", value);
+    return value != NULL;
 }
 
 /* more_set_headers and its relatives take any number of "Name: value" or "Name". */
@@ -209,9 +206,10 @@ static bool add_header_list(struct source *source, const struct nginx_directive 
     bool in_request = strstr(nginx_word(line, 0), "_input_") != NULL;
     for (size_t i = 1; i < line->words.count; i++) {
         const char *text = nginx_word(line, i);
-        const char *colon = strchrnul(text, ':');
-        struct nginx_edit edit = {.name = kube_prefix(source->kube, text, colon - text),
-                                  .value = colon + strspn(colon, ": "),
+        size_t len = 0;
+        const char *value = nginx_split_header(text, &len);
+        struct nginx_edit edit = {.name = kube_prefix(source->kube, text, len),
+                                  .value = value,
                                   .in_request = in_request,
                                   .always = !in_request};
         if (*text == '-' || strchr(edit.name, '*') != NULL) {
