@@ -255,6 +255,10 @@ static bool read_host(const struct reader *reader, struct test *test, const char
     bool valid =
         len > 0 && strspn(name, HOST_BYTES) == len &&
         (test->comparison != EQUALS || (strchr("-.", *name) == NULL && strstr(name, "..") == NULL));
+    char canonical[NAME_LONG_MAX_BYTES + 1];
+    if (valid && test->comparison == EQUALS && test->spelling != NULL) {
+        valid = route_host_canonical(name, canonical, NULL) == RC_OK;
+    }
     if (!valid || (test->comparison != EQUALS && (has_port || strspn(name, "0123456789") == len))) {
         if (test->spelling == NULL || strpbrk(pattern, "*|/{}") != NULL || *pattern == '-') {
             return valid; /* no Host that Skein accepts has this spelling */
@@ -303,9 +307,12 @@ static bool read_parameter(const struct reader *reader, struct test *test)
 static bool is_expressible(struct config *config, struct test test)
 {
     const char *value = test.spelling != NULL ? test.spelling : test.value;
-    bool is_named = test.subject == HEADER || test.subject == COOKIE;
-    if (test.subject < HOST || (strlen(value) < SHORT_BYTES && strpbrk(value, "\t\r\n") == NULL &&
-                                (!is_named || is_token(test.name)))) {
+    bool is_plain = strlen(value) < SHORT_BYTES && (test.subject != METHOD || is_token(value)) &&
+                    ((test.subject != HEADER && test.subject != COOKIE) || is_token(test.name));
+    for (const char *at = value; is_plain && *at != '\0'; at++) {
+        is_plain = !iscntrl((unsigned char)*at);
+    }
+    if (test.subject < HOST || is_plain) {
         return true;
     }
     test.name = test.subject == VALUE ? "%{path}" : test.name;

@@ -205,8 +205,15 @@ static bool put_route_fields(struct config *config, const struct section *backen
             "http-send-name-header is supported only with one server, so the servers are disabled");
         return false;
     }
-    if (strcasecmp(word(line, 1), "host") == 0 ||
-        hap_can_edit(config, line, "request", word(line, 1))) {
+    bool is_host = strcasecmp(word(line, 1), "host") == 0;
+    const char *fault =
+        is_host ? hap_fault(config, "Route", json_pack("{s{ss}}", "rewrite", "host", word(only, 1)))
+                : NULL;
+    if (fault != NULL) {
+        LOST(config, line, "%s, so the servers are disabled", fault);
+        return false;
+    }
+    if (is_host || hap_can_edit(config, line, "request", word(line, 1))) {
         put(fields, "nameHeader",
             json_pack("{ss ss ss}", "action", "Set", "name", word(line, 1), "value",
                       word(only, 1)));

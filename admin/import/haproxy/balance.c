@@ -387,6 +387,11 @@ bool hap_put_balance(struct config *config, json_t *spec, const struct section *
     if (same(text_at(spec, "balance"), "First")) {
         is_complete &= keeps_order(config, backend, servers);
     }
+    if (same(text_at(spec, "balance"), "First") && servers->count > ORDERED_MAX) {
+        is_complete = refuse(config, hap_setting(backend, "balance"),
+                             hap_printf(config, "it can order %d servers", ORDERED_MAX));
+        (void)json_object_del(spec, "balance");
+    }
     for (size_t i = 0; i < ARRAY_LEN(tuning); i++) {
         const struct line *line = hap_take_all(hap_setting(backend, tuning[i]));
         if (line != NULL) {

@@ -5,6 +5,8 @@
 
 #include "admin/import/haproxy/backend.h"
 
+enum { ADDRESSES_MAX = 16 };
+
 /* The addresses that no wildcard of the bind covers. */
 static json_t *addresses_of(struct config *config, const struct bind *bind)
 {
@@ -197,6 +199,11 @@ static void claim_addresses(struct config *config, const struct bind *bind, cons
 void hap_open_port(struct frontends *all, struct bind *bind, const char *port)
 {
     claim_addresses(all->config, bind, port);
+    if (json_array_size(addresses_of(all->config, bind)) > ADDRESSES_MAX) {
+        LOST(all->config, bind->line, "a port can have %d addresses, so it stays closed",
+             ADDRESSES_MAX);
+        return;
+    }
     hap_read_peers(all->config, bind);
     hap_find_loops(all, bind);
     /* The nodes' own listeners cannot require a PROXY header from everyone, or test peers. */

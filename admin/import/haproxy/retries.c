@@ -240,7 +240,10 @@ void hap_put_retries(struct config *config, json_t *spec, const struct section *
     const json_t *fields = hap_route_fields(backend);
     const struct line *line = hap_setting(backend, "retry-on");
     json_t *retries = hap_object(spec, "retries");
-    put(retries, "attempts", json_integer(MIN(retries_of(backend), (long)ATTEMPTS_MAX)));
+    put(retries, "attempts", json_integer(MIN(MAX(retries_of(backend), 0L), (long)ATTEMPTS_MAX)));
+    if (retries_of(backend) < 0) {
+        LOST(config, hap_setting(backend, "retries"), "retries needs a number from 0");
+    }
     if (line != NULL && hap_is_http(backend) && !backend->was_tcp) {
         put_causes(config, retries, line);
     } else {
@@ -257,8 +260,7 @@ void hap_put_retries(struct config *config, json_t *spec, const struct section *
     }
     if (!has_member(fields, "keepsServer") && hap_is_http(backend)) {
         (void)json_array_insert_new(hap_array(retries, "on"), 0, json_string("ConnectFailure"));
-    } else if (has_member(fields, "keepsServer") && !has_member(retries, "on") &&
-               retries_of(backend) >= 0) {
+    } else if (has_member(fields, "keepsServer") && !has_member(retries, "on")) {
         put(retries, "attempts", json_integer(0));
     }
 }

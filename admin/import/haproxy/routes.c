@@ -51,6 +51,12 @@ static bool put_fallback(const struct walk *walk, const struct state *state, jso
     put(spec, "fallback",
         json_pack("{ss sb}", "backend", hap_emit_backend(config, state->fallback, entry->port),
                   "onConnectFailure", false));
+    const json_t *hash = json_object_get(hap_route_fields(state->fallback), "hash");
+    const json_t *first = json_object_get(hap_route_fields(state->backend), "hash");
+    if ((has_member(hash, "text") || has_member(first, "text")) && !json_equal(hash, first)) {
+        REPORT(config, state->standby->line, IMPORT_BALANCING,
+               "a route has one hash key, so the fallback can choose its server by another one");
+    }
     const json_t *headers = json_object_get(own, "headers");
     if (headers == json_object_get(other, "headers") ||
         json_equal(headers, json_object_get(other, "headers"))) {
