@@ -108,7 +108,8 @@ def test_split_clients(site):
         upstream one { server @a; } upstream two { server @b; }
         server { listen @0; location / { add_header X-Reply $pool; proxy_pass http://$pool; } }""")
     with both(site, text) as ports:
-        real, ours = (collections.Counter(json.dumps(site.attempt(port), sort_keys=True) for _ in range(120)) for port in ports)
+        real, ours = (collections.Counter(json.dumps(site.attempt(port), sort_keys=True) for _ in range(120))
+                      for port in ports)
     assert sorted(real) == sorted(ours)
     assert len(ours) == 2 and 5 <= ours[min(ours)] < 60
     by_client = site.fill(bound(text, [81])).replace("$request_id", "$remote_addr").replace("25%", "0.5%")
@@ -139,7 +140,8 @@ def test_directives_of_other_builds():
     assert route["compression"]["algorithms"] == ["Zstd", "Gzip"]
     (backend,), _ = specs(text, "Backend", *STRICT)
     assert backend["slowStart"] == "30s"
-    assert backend["healthCheck"] == {"type": "Http", "host": "u", "path": "/up", "interval": "5s", "fall": 2, "rise": 1}
+    assert backend["healthCheck"] == {"type": "Http", "host": "u", "path": "/up", "interval": "5s", "fall": 2,
+                                      "rise": 1}
 
 
 def test_settings_are_required(site):
@@ -207,8 +209,9 @@ def redirects(form, count):
              "location": "location = /old/{0} {{ return 301 /new/{0}; }}\n"}.get(form, "/old/{0} /new/{0};\n")
     entries = "".join(map(entry.format, range(count)))
     if form.startswith("$"):
-        return http(f"""map_hash_max_size 65536; map {form} $new {{ {entries} }} server {{ listen @0; server_name a.test;
-            if ($new) {{ return 301 $new; }} location / {{ proxy_pass http://@a; }} }}""")
+        return http(f"""map_hash_max_size 65536; map {form} $new {{ {entries} }}
+            server {{ listen @0; server_name a.test; if ($new) {{ return 301 $new; }}
+            location / {{ proxy_pass http://@a; }} }}""")
     return http(f"server {{ listen @0; server_name a.test; {entries} location / {{ proxy_pass http://@a; }} }}")
 
 

@@ -20,7 +20,8 @@ MODES = [(), NAMED, ("--strict",), ("--strict", *NAMED)]
 # A block, a directive, and its options from nginx's manual. Those after the bar are defaults or synonyms.
 OPTIONS = [
     ("server", "listen 81", "default_server ssl proxy_protocol backlog=9 reuseport so_keepalive=on ssl=off | http2"),
-    ("upstream", "server 10.0.0.3", "weight=2 backup down max_fails=2 fail_timeout=1s max_conns=2 slow_start=1s down=0"),
+    ("upstream", "server 10.0.0.3",
+     "weight=2 backup down max_fails=2 fail_timeout=1s max_conns=2 slow_start=1s down=0"),
     ("upstream", "hash $uri", "| consistent"), ("upstream", "random", "least_time=header | two"),
     ("upstream", "least_conn", "two"), ("upstream", "ip_hash", "two"),
     ("upstream", "sticky cookie id", "expires=1h path=/a secure domain=a.test samesite=strict | httponly"),
@@ -68,10 +69,11 @@ EXTREMES = [
       for directive, value in (("proxy_set_header", "1"), ("add_header", "1"), ("proxy_hide_header", ""))),
     *(f"{directive} '{name}{value}';" for name in SPECIAL if name not in ("Host", "Content-Type")
       for directive in ("more_set_headers", "more_set_input_headers") for value in ("", ": 1")),
-    "add_header A ' a\n b ';", "proxy_set_header A ' a\n b ';", "add_header A '\x01';", f"add_header A {'$host-' * 40};",
+    "add_header A ' a\n b ';", "proxy_set_header A ' a\n b ';", "add_header A '\x01';",
+    f"add_header A {'$host-' * 40};",
     "add_header Strict-Transport-Security max-age=99999999999;", "add_header Strict-Transport-Security max-age=-1;",
     "".join(f"add_header A{i} b;" for i in range(70)), "".join(f"proxy_redirect /{i} /;" for i in range(20)),
-    "".join(f"proxy_cookie_flags c{i} secure httponly;" for i in range(40)), 
+    "".join(f"proxy_cookie_flags c{i} secure httponly;" for i in range(40)),
     "proxy_cookie_domain a.test b.test:80;", "proxy_cookie_path ~^/a /$1;", "more_set_headers -s 999 'A: b';",
     "gzip on; gzip_min_length 5000m; gzip_types 'a/b;c' " + " ".join(f"a/{i}" for i in range(70)) + ";",
     "return 205 text;", "return 304 text;", "return 200 '\x01';", "default_type text; return 200 a;",
