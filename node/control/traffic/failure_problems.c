@@ -92,6 +92,15 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
                                       .kind = parts.kind,
                                       .subject = parts.route,
                                       .severity = SEVERITY_NOTICE};
+    /* The clients of nonTls have no route, but a name such as "listener:https". */
+    const char *slash = strchr(parts.route, '/');
+    if (slash == NULL) {
+        if (pool_named(context->routing, parts.backend) == NULL) {
+            return;
+        }
+        finding.kind = "Backend";
+        finding.subject = parts.backend;
+    }
     if (cause != FLOW_CAUSE_REQUEST && failure->percent >= SENT_PERCENT_MIN) {
         bool is_outage = failure->percent >= OUTAGE_PERCENT_MIN && !failure->is_unchecked;
         finding.severity = is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING;
@@ -110,6 +119,7 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
         (void)snprintf(text, sizeof(text), "the Backend does not exist");
     }
     findings_add(context->findings, &finding, "%s traffic of %s %s is failing: %s",
-                 failure->percent >= OUTAGE_PERCENT_MIN ? "all" : "some", parts.kind,
-                 strchr(parts.route, '/') + 1, text);
+                 failure->percent >= OUTAGE_PERCENT_MIN ? "all" : "some",
+                 slash != NULL ? parts.kind : "nonTls on", slash != NULL ? slash + 1 : parts.route,
+                 text);
 }

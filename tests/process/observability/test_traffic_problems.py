@@ -201,3 +201,21 @@ def test_refusals_stay_a_notice(shared, unique, make_origin, refusal, code, word
           and any(words in one["message"] for one in problems(shared[1], code, f"{unique}/web")), code, 60, pause=0.1)
     assert listed(shared[1], unique) == [(code, "Notice", f"{unique}/web")]
     assert troubled(shared[1], "routes", unique) == ["web"]
+
+
+def test_failing_clients_of_non_tls_are_a_problem_of_its_backend(shared, unique):
+    node, port = shared[0], free_port()
+    listener = {"kind": "Listener", "metadata": {"name": unique},
+                "spec": {"protocol": "Https", "port": port, "nonTls": {"namespace": unique, "backend": "app"}}}
+    node.api.apply(documents(backend("app", namespace=unique), listener))
+
+    def connect():
+        with socket.create_connection((node.tcp_host, port), 30 * SLOW) as client, contextlib.suppress(ConnectionError):
+            client.sendall(b"SSH-2.0-client\r\n")
+            client.recv(1)
+
+    try:
+        until(lambda: connect() or any(f"nonTls on listener:{unique} is failing" in one["message"]
+                                       for one in problems(node)), "the problem names the Listener", 60, pause=0.1)
+    finally:
+        node.api.delete("listeners", unique)
