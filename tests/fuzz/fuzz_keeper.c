@@ -141,16 +141,33 @@ static void check_address(void *arg, const struct addr *address, int ifindex, bo
     ASSERT(!ours || (!is_static && ifindex != other_link));
 }
 
+static void check_permitted(const struct footprint *footprint)
+{
+    for (size_t i = 0; i < footprint->address_count; i++) {
+        const struct cidr ip = cidr_of_addr(&footprint->addresses[i]);
+        ASSERT(cidr_has(&networks[ip.len == 16], ip.addr, ip.len));
+    }
+}
+
+/* The interfaces start with 0, so the keeper has no reason to restore 2, or 8 for "never". */
+static void check_arp_ignore(void *arg UNUSED, const struct netlink_link *link)
+{
+    ASSERT(link->arp_ignore != 2 && link->arp_ignore <= 4);
+}
+
 static void check_machine(bool cleans)
 {
     struct footprint marked = {0};
     size_t static_count = 0;
     ASSERT(vip_net_each(check_address, &static_count, NULL) == RC_OK && static_count == 2);
     ASSERT(leftover_find(&marked, NULL) == RC_OK);
+    check_permitted(&marked);
+    struct netlink netlink;
+    ASSERT(netlink_open(&netlink, NULL) == RC_OK);
+    ASSERT(netlink_each_link(&netlink, check_arp_ignore, NULL, NULL) == RC_OK);
+    netlink_close(&netlink);
     for (size_t i = 0; i < marked.address_count; i++) {
-        const struct cidr ip = cidr_of_addr(&marked.addresses[i]);
         bool was_on_loopback = false;
-        ASSERT(cidr_has(&networks[ip.len == 16], ip.addr, ip.len));
         ASSERT(!cleans || leftover_remove(&marked.addresses[i], &was_on_loopback, NULL) == RC_OK);
     }
     footprint_deinit(&marked);
@@ -296,7 +313,11 @@ static void run_session(struct script *script, const int fds[2], bool has_legacy
             check_machine(false);
             send_mail(script, fds, at, --mails == 0);
         } else if (frame.type == BEAT_FRAME_REPORT) {
-            beat_report_free(beat_report_read(fd));
+            struct beat_report *report = beat_report_read(fd);
+            if (report != NULL) {
+                check_permitted(&report->footprint);
+            }
+            beat_report_free(report);
         }
     }
     struct beat_legacy *legacy = beat_legacy_read(fd); /* waits for the end of the stream */

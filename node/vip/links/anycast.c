@@ -5,6 +5,7 @@
 #include "node/vip/links/anycast.h"
 
 #include "node/base/mem.h"
+#include "node/vip/links/leftover.h"
 #include "node/vip/links/vip_net_int.h"
 
 #include <stdio.h>
@@ -433,11 +434,8 @@ void anycast_adopt(struct vip_net *net, const struct anycast_legacy *legacy, uin
 {
     struct anycast *all = &net->anycast;
     for (size_t i = 0; i < legacy->arp_count; i++) {
-        const struct guard_arp *from = &legacy->arps[i];
-        net->arps[i] = (struct vip_arp){from->ifindex, from->ignore, from->announce, .users = 1,
-                                        .is_for_all = true};
+        (void)vip_net_adopt_arp(net, &legacy->arps[i], true); /* the link may be gone */
     }
-    vip_net_hush_again(net);
     if (legacy->count == 0 || !find_loopback(net)) {
         return;
     }
@@ -445,6 +443,14 @@ void anycast_adopt(struct vip_net *net, const struct anycast_legacy *legacy, uin
     for (size_t i = 0; i < legacy->count; i++) {
         const struct anycast_inherited *from = &legacy->addresses[i];
         if (machine_is_foreign(&net->machine, &from->address)) {
+            continue;
+        }
+        /* The interface of a multipath address is not known yet; add_route checks it. */
+        if (address_policy_check(&net->policy, &from->address, NULL) != RC_OK) {
+            bool was_on_loopback = false;
+            if (leftover_remove(&from->address, &was_on_loopback, NULL) == RC_OK) {
+                net->machine.stale = true;
+            }
             continue;
         }
         all->addresses[all->count++] = (struct anycast_address){

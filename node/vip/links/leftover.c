@@ -157,19 +157,11 @@ int leftover_restore_arp(const struct guard_arp *arps, size_t count, struct err_
         return rc;
     }
     for (size_t i = 0; i < count && rc == RC_OK; i++) {
-        const struct guard_arp *before = &arps[i];
-        const struct netlink_link *link = machine_link(&machine, before->ifindex);
-        if (link == NULL) {
-            continue;
+        const struct netlink_link *link = machine_link(&machine, arps[i].ifindex);
+        if (link != NULL) {
+            const struct guard_arp arp = vip_net_arp_to_restore(link, &arps[i]);
+            rc = netlink_set_arp(&machine.netlink, arp.ifindex, arp.ignore, arp.announce, err);
         }
-        uint32_t ignore = link->arp_ignore, announce = link->arp_announce;
-        if (ignore == ARP_IGNORE_HOST || ignore == ARP_IGNORE_OTHER_LINKS) {
-            ignore = before->ignore;
-        }
-        if (announce == ARP_ANNOUNCE_BEST) {
-            announce = before->announce;
-        }
-        rc = netlink_set_arp(&machine.netlink, before->ifindex, ignore, announce, err);
     }
     machine_close(&machine);
     return rc;

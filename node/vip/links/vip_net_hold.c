@@ -246,12 +246,6 @@ static int unquiet(struct vip_net *net, struct vip_held *held, struct err_info *
 
 /* ---- hold and drop ---- */
 
-static bool is_foreign(struct vip_net *net, const struct addr *address)
-{
-    return machine_refresh(&net->machine, NULL) == RC_OK &&
-           machine_is_foreign(&net->machine, address);
-}
-
 static int refuse_static(const struct vip_net *net, const struct netlink_address *own,
                          struct err_info *err)
 {
@@ -357,10 +351,52 @@ void vip_net_disown(struct vip_net *net)
     }
 }
 
+struct left_over {
+    const struct vip_net *net;
+    const struct addr *address;
+    int ifindexes[4];
+    size_t count;
+};
+
+static void find_left_over(void *arg, const struct netlink_address *address)
+{
+    struct left_over *left = arg;
+    if (address->ours && left->count < ARRAY_LEN(left->ifindexes) &&
+        addr_compare(&address->address, left->address) == 0 &&
+        !anycast_holds(left->net, left->address, address->ifindex)) {
+        left->ifindexes[left->count++] = address->ifindex;
+    }
+}
+
+static int drop_left_over(struct vip_net *net, const struct addr *address, struct err_info *err)
+{
+    struct left_over left = {.net = net, .address = address};
+    int rc = netlink_each_address(&net->machine.netlink, 0, find_left_over, &left, err);
+    if (rc == RC_OK && left.count == 0) {
+        rc = err_set(err, RC_NOT_FOUND, "the address is on no link");
+    }
+    for (size_t i = 0; i < left.count && rc == RC_OK; i++) {
+        rc = vip_net_take_off(net, address, left.ifindexes[i], err);
+    }
+    return rc;
+}
+
+/* The list of inherited addresses comes from the node, and the settings may have changed too. */
+static bool may_adopt(struct vip_net *net, const struct addr *address, int ifindex)
+{
+    if (net->held_count == VIP_HELD_MAX || vip_net_holds(net, address)) {
+        return false;
+    }
+    int rc = vip_net_permits(net, address, ifindex, NULL);
+    if (rc == RC_AUTH) {
+        (void)drop_left_over(net, address, NULL); /* it may be on no link */
+    }
+    return rc == RC_OK;
+}
+
 void vip_net_adopt(struct vip_net *net, const struct addr *address, int ifindex, uint64_t now_ms)
 {
-    if (net->held_count < VIP_HELD_MAX && !vip_net_holds(net, address) &&
-        !is_foreign(net, address)) {
+    if (may_adopt(net, address, ifindex)) {
         net->held[net->held_count++] = (struct vip_held){
             .address = *address, .ifindex = ifindex, .probe_ms = now_ms + VIP_WATCH_MS};
     }
@@ -385,7 +421,7 @@ void vip_net_follow_link(struct vip_net *net, const struct addr *address, int if
 {
     struct vip_held *held = vip_net_find(net, address);
     if (held != NULL && held->quiet && address->sa.sa_family == AF_INET && ifindex != 0 &&
-        ifindex != held->ifindex && machine_refresh(&net->machine, NULL) == RC_OK &&
+        ifindex != held->ifindex && vip_net_permits(net, address, ifindex, NULL) == RC_OK &&
         vip_net_hush_link(net, ifindex, NULL) == RC_OK) {
         vip_net_unhush_link(net, held->ifindex);
         held->ifindex = ifindex;
@@ -415,9 +451,9 @@ void vip_net_disown_quiet(struct vip_net *net, const struct addr *address,
 void vip_net_adopt_quiet(struct vip_net *net, const struct addr *address,
                          const struct vip_quiet_link *link)
 {
-    const struct netlink_link *lo = loopback(net, NULL);
-    if (lo == NULL || net->held_count == VIP_HELD_MAX || vip_net_holds(net, address) ||
-        machine_is_foreign(&net->machine, address)) {
+    const struct netlink_link *lo =
+        may_adopt(net, address, link->ifindex) ? loopback(net, NULL) : NULL;
+    if (lo == NULL) {
         return;
     }
     struct vip_held *held = &net->held[net->held_count++];
@@ -426,50 +462,10 @@ void vip_net_adopt_quiet(struct vip_net *net, const struct addr *address,
     net->check_held = true;
     /* A guard that is gone is replaced and told again. */
     (void)tell_address(net, GUARD_HOLD, address, lo->link.ifindex, NULL);
-    struct vip_arp *arp = vip_net_find_arp(net, link->ifindex);
-    if (address->sa.sa_family != AF_INET) {
-        return;
-    }
-    if (arp != NULL) {
-        arp->users++;
-        return;
-    }
-    arp = vip_net_find_arp(net, 0);
-    if (arp != NULL) {
-        *arp = (struct vip_arp){link->ifindex, link->arp_ignore, link->arp_announce, .users = 1};
-        vip_net_hush_again(net);
+    const struct guard_arp before = {link->ifindex, link->arp_ignore, link->arp_announce};
+    if (address->sa.sa_family == AF_INET && vip_net_adopt_arp(net, &before, false)) {
         vip_net_hush_all(net);
     }
-}
-
-struct left_over {
-    const struct vip_net *net;
-    const struct addr *address;
-    int ifindexes[4];
-    size_t count;
-};
-
-static void find_left_over(void *arg, const struct netlink_address *address)
-{
-    struct left_over *left = arg;
-    if (address->ours && left->count < ARRAY_LEN(left->ifindexes) &&
-        addr_compare(&address->address, left->address) == 0 &&
-        !anycast_holds(left->net, left->address, address->ifindex)) {
-        left->ifindexes[left->count++] = address->ifindex;
-    }
-}
-
-static int drop_left_over(struct vip_net *net, const struct addr *address, struct err_info *err)
-{
-    struct left_over left = {.net = net, .address = address};
-    int rc = netlink_each_address(&net->machine.netlink, 0, find_left_over, &left, err);
-    if (rc == RC_OK && left.count == 0) {
-        rc = err_set(err, RC_NOT_FOUND, "the address is on no link");
-    }
-    for (size_t i = 0; i < left.count && rc == RC_OK; i++) {
-        rc = vip_net_take_off(net, address, left.ifindexes[i], err);
-    }
-    return rc;
 }
 
 int vip_net_drop(struct vip_net *net, const struct addr *address, struct err_info *err)

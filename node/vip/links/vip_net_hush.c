@@ -197,6 +197,43 @@ void vip_net_unhush_link(struct vip_net *net, int ifindex)
     net->machine.stale = true; /* it still lists the changed settings */
 }
 
+/* ---- settings that another process has changed ---- */
+
+struct guard_arp vip_net_arp_to_restore(const struct netlink_link *link,
+                                        const struct guard_arp *remembered)
+{
+    struct guard_arp arp = {link->link.ifindex, link->arp_ignore, link->arp_announce};
+    bool may_be_ours = arp.ignore == ARP_IGNORE_HOST || arp.ignore == ARP_IGNORE_OTHER_LINKS;
+    if (may_be_ours &&
+        (!ignores_host_scope(remembered->ignore) || remembered->ignore == ARP_IGNORE_HOST)) {
+        arp.ignore = remembered->ignore;
+    }
+    if (arp.announce == ARP_ANNOUNCE_BEST) {
+        arp.announce = remembered->announce;
+    }
+    return arp;
+}
+
+bool vip_net_adopt_arp(struct vip_net *net, const struct guard_arp *remembered, bool is_for_all)
+{
+    struct vip_arp *arp = vip_net_find_arp(net, remembered->ifindex);
+    if (arp != NULL) {
+        arp->users += !is_for_all; /* those for all are adopted first, so this is a duplicate */
+        return false;
+    }
+    arp = vip_net_find_arp(net, 0);
+    const struct netlink_link *link = machine_refresh(&net->machine, NULL) == RC_OK
+                                          ? machine_link(&net->machine, remembered->ifindex)
+                                          : NULL;
+    if (arp == NULL || link == NULL) {
+        return false;
+    }
+    const struct guard_arp before = vip_net_arp_to_restore(link, remembered);
+    *arp = (struct vip_arp){before.ifindex, before.ignore, before.announce, 1, is_for_all};
+    (void)hush(net, arp, NULL); /* a guard that is gone is replaced and told again */
+    return true;
+}
+
 /* ---- all interfaces ---- */
 
 bool vip_net_needs_hush(const struct vip_net *net)

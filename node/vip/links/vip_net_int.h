@@ -175,6 +175,14 @@ struct vip_arp *vip_net_find_arp(struct vip_net *net, int ifindex);
 /* Stop and resume ARP on a link for addresses of host scope. Calls are counted. */
 int vip_net_hush_link(struct vip_net *net, int ifindex, struct err_info *err);
 void vip_net_unhush_link(struct vip_net *net, int ifindex);
+/*
+ * The node remembers a link's former settings across processes, and is not trusted. A remembered
+ * value counts only if Skein would have changed it to the present one; otherwise that one stays.
+ */
+struct guard_arp vip_net_arp_to_restore(const struct netlink_link *link,
+                                        const struct guard_arp *remembered);
+/* Like vip_net_hush_link, with remembered settings. Returns whether the link is newly covered. */
+bool vip_net_adopt_arp(struct vip_net *net, const struct guard_arp *remembered, bool is_for_all);
 /* Applies the settings of all such links again. */
 void vip_net_hush_again(struct vip_net *net);
 /* Applies them again where another program has changed them. */

@@ -5,8 +5,10 @@
  * "here" holds addresses, "there" asks for them and rivals. Waiting is for events, with a limit
  * that only a hopeless machine meets.
  */
+#include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/vip/guard.h"
+#include "node/vip/links/leftover.h"
 #include "node/vip/links/vip_net_int.h"
 #include "tests/support/unit.h"
 
@@ -635,6 +637,78 @@ static void test_left_overs_can_be_dropped(void **state)
     assert_int_equal(where(vips[0]), 0);
 }
 
+/* ---- what the previous process hands over ---- */
+
+static void adopt_as(int mode, const struct addr *addr, int ifindex)
+{
+    static struct anycast_legacy legacy = {.count = 1};
+    legacy.addresses[0] = (struct anycast_inherited){*addr, true};
+    if (mode == 0) {
+        vip_net_adopt(here, addr, ifindex, time_mono_ms());
+    } else if (mode == 1) {
+        vip_net_adopt_quiet(here, addr, &(struct vip_quiet_link){.ifindex = ifindex});
+    } else {
+        anycast_adopt(here, &legacy, time_mono_ms());
+    }
+}
+
+static void test_a_forbidden_address_is_removed_instead_of_adopted(void **state UNUSED)
+{
+    NEEDS_LAB();
+    const struct addr vip = address(vips[0]);
+    int h0 = ifindex_of("h0", vips[0]), lo = machine_loopback(&here->machine)->link.ifindex;
+    char *interface = (char[]){"h1"};
+    struct cidr network;
+    assert_int_equal(cidr_parse("10.9.0.0/26", &network, NULL), RC_OK);
+    for (int i = 0; i < 5; i++) {
+        int mode = i % 3;
+        struct footprint footprint = {0};
+        here->policy = i < 3 ? (struct address_policy){&network, 1, NULL, 0}
+                             : (struct address_policy){NULL, 0, &interface, 1};
+        assert_int_equal(
+            netlink_add_address(&here->machine.netlink, &vip, mode == 0 ? h0 : lo, mode != 0, NULL),
+            RC_OK);
+        adopt_as(mode, &vip, h0);
+        vip_net_announce(here, &vip, time_mono_ms());
+        assert_int_equal(vip_net_quiet(here, &vip, NULL), RC_NOT_FOUND);
+        vip_net_footprint(here, &footprint);
+        assert_int_equal(footprint.address_count, 0);
+        assert_int_equal(here->stats.announced_frames, 0);
+        assert_int_equal(where(vips[0]), 0);
+        MEM_FREE(here->anycast.addresses);
+    }
+}
+
+static void test_remembered_arp_settings_only_undo_changes_of_skein(void **state UNUSED)
+{
+    NEEDS_LAB();
+    static const struct {
+        uint32_t present, remembered, restored;
+    } cases[] = {{0, 8, 0}, {1, 8, 1}, {3, 2, 3}, {2, 0, 2}, {8, 0, 8},
+                 {3, 4, 4}, {1, 3, 3}, {1, 0, 0}, {3, 0, 0}};
+    static struct anycast_legacy legacy = {.arp_count = 1};
+    const struct addr vip = address(vips[0]);
+    int h0 = ifindex_of("h0", vips[0]);
+    for (size_t i = 0; i < 3 * ARRAY_LEN(cases); i++) {
+        uint32_t present = cases[i / 3].present, remembered = cases[i / 3].remembered;
+        legacy.arps[0] = (struct guard_arp){h0, remembered, 0};
+        assert_int_equal(netlink_set_arp(&here->machine.netlink, h0, present, 2, NULL), RC_OK);
+        assert_int_equal(arp_ignore(), present); /* also reads the links again */
+        if (i % 3 == 0) {
+            assert_int_equal(leftover_restore_arp(legacy.arps, 1, NULL), RC_OK);
+        } else if (i % 3 == 1) {
+            anycast_adopt(here, &legacy, time_mono_ms());
+            assert_true(arp_ignore() == present || arp_ignore() == ARP_IGNORE_HOST);
+            vip_net_unhush_all(here);
+        } else {
+            vip_net_adopt_quiet(here, &vip, &(struct vip_quiet_link){h0, remembered, 0});
+            assert_true(arp_ignore() == present || arp_ignore() == ARP_IGNORE_HOST);
+            assert_int_equal(vip_net_drop(here, &vip, NULL), RC_NOT_FOUND);
+        }
+        assert_int_equal(arp_ignore(), cases[i / 3].restored);
+    }
+}
+
 static void test_many(void **state)
 {
     (void)state;
@@ -682,6 +756,10 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_a_guard_that_dies_is_replaced, setup, teardown),
         cmocka_unit_test_setup_teardown(test_silence_is_fenced, setup, teardown),
         cmocka_unit_test_setup_teardown(test_left_overs_can_be_dropped, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_forbidden_address_is_removed_instead_of_adopted,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(test_remembered_arp_settings_only_undo_changes_of_skein,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(test_many, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
