@@ -17,8 +17,8 @@ enum {
     STRAIN_MS = 30000,
 };
 
-/* Spaces out the requests to a failing endpoint while its rivals are idle. It is below 1, so that
- * such an endpoint gets its next turn when its debt has decayed. */
+/* Spaces out the requests to a failing endpoint while its rivals are idle. It counts as less
+ * than one request of either endpoint, so that the next turn comes when the debt has decayed. */
 static const double failing_load = 0.75;
 
 /* One that takes part, with the part of its weight that counts now. */
@@ -47,11 +47,13 @@ static bool is_less_loaded(struct contender rival, struct contender holder, enum
     double rival_load = load_of(rival.entry->endpoint, counting, now_ms) + 1;
     double holder_load =
         load_of(holder.entry->endpoint, holder_fails ? COUNT_QUEUED : counting, now_ms);
+    double holder_weight = (double)holder.entry->weight * holder.share;
+    double rival_weight = (double)rival.entry->weight * rival.share;
+    double margin = 0;
     if (holder_fails && !is_failing(rival.entry->endpoint)) {
-        holder_load += failing_load;
+        margin = failing_load * MIN(holder_weight, rival_weight);
     }
-    return rival_load * holder.entry->weight * holder.share <=
-           holder_load * rival.entry->weight * rival.share;
+    return rival_load * holder_weight <= holder_load * rival_weight + margin;
 }
 
 /* ---- the default policy ---- */
