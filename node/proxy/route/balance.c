@@ -86,6 +86,7 @@ const struct set_entry *balance_by_hash(const struct endpoint_set *set,
 enum {
     SCAN_ALL_MAX = 256, /* least connections above it: the best of SAMPLE draws */
     SAMPLE = 64,
+    RESPONDED_LATELY_MS = 1000,
 };
 
 static bool was_tried(const struct balance_ask *ask, const struct endpoint *endpoint)
@@ -303,13 +304,22 @@ static const struct set_entry *scan(const struct endpoint_set *set, const struct
     return best.entry;
 }
 
+/* Whether a full endpoint is likely to serve a waiting request soon. A long request leaves it
+ * without recent responses, and errors that all endpoints share leave it with debt. */
+static bool is_worth_waiting_for(const struct endpoint *endpoint, uint64_t now_ms)
+{
+    return outcomes_debt(endpoint, now_ms) < 1 &&
+           now_ms < endpoint_good_ms(endpoint) + RESPONDED_LATELY_MS;
+}
+
 /* Nothing is fit: is that because of limits? If not, what failed a moment ago or is ejected may
- * still work. The queue is better than an endpoint whose debt fills its limit. */
+ * still work. An endpoint whose debt fills its limit comes after a short wait for a working one. */
 static const struct set_entry *scan_desperate(const struct endpoint_set *set,
                                               const struct balance_ask *ask, bool *ret_full)
 {
     struct candidate healthy = {0};
     struct candidate other = {0};
+    bool should_wait = false;
     for (uint32_t i = 0; i < set->usable_count; i++) {
         const struct set_entry *entry = &set->entries[i];
         struct verdict verdict = verdict_of(set, entry->endpoint, ask->now_ms);
@@ -319,16 +329,20 @@ static const struct set_entry *scan_desperate(const struct endpoint_set *set,
         if (verdict_has(verdict, VERDICT_BIT(FULL))) {
             *ret_full |= backend_panics(set->backend) ||
                          !verdict_has(verdict, VERDICT_BIT(CONNECT_FAILED) | VERDICT_BIT(EJECTED));
+            should_wait = should_wait || (set->counts_debt && !ask->has_waited &&
+                                          verdict_allows(verdict, VERDICTS_AVAILABLE) &&
+                                          is_worth_waiting_for(entry->endpoint, ask->now_ms));
         } else if (verdict_allows(verdict, VERDICTS_HEALTHY)) {
             take_if_better(&healthy, set, entry, ENDPOINT_SHARE_FULL, ask->now_ms);
         } else if (other.entry == NULL || set->policy.balance != BALANCE_FIRST) {
             take_if_better(&other, set, entry, ENDPOINT_SHARE_FULL, ask->now_ms);
         }
     }
-    if (*ret_full) {
-        return NULL;
+    if (healthy.entry != NULL && !should_wait) {
+        *ret_full = false;
+        return healthy.entry;
     }
-    return healthy.entry != NULL ? healthy.entry : other.entry;
+    return *ret_full ? NULL : other.entry;
 }
 
 static const struct set_entry *pick_least(const struct endpoint_set *set,

@@ -32,8 +32,12 @@ struct balance_ask {
     struct endpoint *const *tried;
     size_t tried_count;
     enum balance_scope scope;
-    bool is_probe; /* no request follows, so the pick does not count as load */
+    bool is_probe;   /* no request follows, so the pick does not count as load */
+    bool has_waited; /* for BALANCE_DEBT_WAIT_MS or its whole time, so any free slot will do */
 };
+
+/* The longest that a request waits in the queue while an endpoint with debt has a free slot. */
+enum { BALANCE_DEBT_WAIT_MS = 500 };
 
 /* NULL: the set has none that can be given now; *ret_full: but it would have, were they not full.
  */

@@ -287,6 +287,12 @@ static inline __attribute__((always_inline)) struct look look_at(struct worker *
     return look;
 }
 
+/* From then on, the waiter also accepts an endpoint whose debt fills its limit. */
+static uint64_t end_of_debt_wait(const struct waiter *waiter)
+{
+    return MIN(waiter->since_ms + BALANCE_DEBT_WAIT_MS, waiter->deadline_ms);
+}
+
 /* Calls a waiter beyond that rank if an endpoint has a free slot for which none has been called.
  * `known` is an endpoint to consider besides the one that the balancer picks, or NULL. */
 static void offer_spare(const struct waiter *from, struct endpoint *known, uint64_t beyond)
@@ -300,6 +306,7 @@ static void offer_spare(const struct waiter *from, struct endpoint *known, uint6
     bool full = false;
     look.how.turn = &turn;
     look.how.is_probe = true;
+    look.how.has_waited = look.how.now_ms >= end_of_debt_wait(from);
     struct endpoint *picked = balance_pick(look.set, &look.how, &full);
     struct endpoint *const candidates[] = {picked, known != picked ? known : NULL};
     for (size_t i = 0; i < ARRAY_LEN(candidates); i++) {
@@ -388,7 +395,7 @@ static bool begin_waiting(struct worker *worker, const struct place_ask *ask, st
         wait_ms = has_room ? wait_ms : MIN(wait_ms, (uint32_t)SHARED_SLOTS_WAIT_MS);
         waiter->deadline_ms = MAX(now_ms + wait_ms, held_until_ms);
         waiter->timer = (struct wheel_entry){.kind = WHEEL_WAITER};
-        io_loop_set_timeout(io_loop_of(worker), &waiter->timer, waiter->deadline_ms - now_ms);
+        io_loop_set_timeout(io_loop_of(worker), &waiter->timer, end_of_debt_wait(waiter) - now_ms);
     }
     if (fits && policy->shared_limit) {
         shared_slots_on_wait(set);
@@ -458,9 +465,10 @@ take_as_waiter(const struct look *look, struct waiter *waiter, struct endpoint *
     return place;
 }
 
-static __attribute__((noinline)) enum place
-seek_again(const struct look *look, struct waiter *waiter, struct endpoint **ret_endpoint)
+static __attribute__((noinline)) enum place seek_again(struct look *look, struct waiter *waiter,
+                                                       struct endpoint **ret_endpoint)
 {
+    look->how.has_waited = look->how.now_ms >= end_of_debt_wait(waiter);
     enum place place = take_as_waiter(look, waiter, ret_endpoint);
     if (place != PLACE_WAITING) {
         return place;
@@ -622,6 +630,12 @@ void place_late(struct waiter *waiter)
 {
     if (waiter->rank == HOLD_RANK) {
         hold_tick(waiter);
+        return;
+    }
+    struct io_loop *io = io_loop_of(waiter->worker);
+    if (io->now_ms < waiter->deadline_ms) { /* the end of its wait for an endpoint without debt */
+        io_loop_set_timeout(io, &waiter->timer, waiter->deadline_ms - io->now_ms);
+        offer_spare(waiter, NULL, 0);
         return;
     }
     /* Another worker may be calling it. */

@@ -103,7 +103,7 @@ void place_note_loss(struct worker *worker, struct backend *backend, uint64_t ag
 
 /* ---- for the worker and the backend ---- */
 
-/* The wheel fired this waiter's entry: its time is over. */
+/* The wheel fired this waiter's entry: its time is over, or BALANCE_DEBT_WAIT_MS is. */
 void place_late(struct waiter *waiter);
 /* Mail of kind WORKER_MAIL_PLACE. */
 void place_mail(struct worker_mail *mail);

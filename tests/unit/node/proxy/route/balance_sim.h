@@ -57,6 +57,7 @@ struct workload {
 
 struct result {
     uint32_t sent, failed;
+    double waited_ms; /* in queues, by all requests that reached a server */
     uint32_t got[SERVERS_MAX];
     uint32_t samples; /* once a second on the first node */
     uint32_t shown[SERVERS_MAX][SYMPTOMS];
@@ -214,7 +215,9 @@ static bool dispatch(struct sim *sim, struct sim_request *request)
                               .turn = &node->turns[request->worker],
                               .now_ms = sim_clock(sim),
                               .hash = request->luck,
-                              .tried = tried};
+                              .tried = tried,
+                              .has_waited =
+                                  sim->now_ms >= request->arrival_ms + BALANCE_DEBT_WAIT_MS};
     bool is_full = false;
     while (ask.tried_count < ARRAY_LEN(tried)) {
         struct endpoint *endpoint = balance_pick(backend_endpoints(node->backend), &ask, &is_full);
@@ -225,6 +228,7 @@ static bool dispatch(struct sim *sim, struct sim_request *request)
         response_watch_begin(&request->watch, endpoint, true, ask.now_ms);
         if (fault_now(sim, idx) != FAULT_REFUSES) {
             sim->result.got[idx]++;
+            sim->result.waited_ms += sim->now_ms - request->arrival_ms;
             endpoint_begin(endpoint);
             serve(sim, request, idx);
             heap_push(sim, request);

@@ -36,6 +36,7 @@ static struct result run(struct workload load, enum balance balance)
         sum.sent += one.sent;
         sum.failed += one.failed;
         sum.samples += one.samples;
+        sum.waited_ms += one.waited_ms;
         for (size_t i = 0; i < SERVERS_MAX; i++) {
             sum.got[i] += one.got[i];
             for (size_t j = 0; j < SYMPTOMS; j++) {
@@ -158,6 +159,92 @@ static void test_requests_queue_rather_than_fail(void **state UNUSED)
     load.limit = 3;
     load.servers[0] = (struct server){.fault = FAULT_ERRORS, .level = 1};
     check_first_share("beside a full endpoint", load, 0.1, 8);
+}
+
+/* One node, on which the test sends the requests itself. */
+static struct sim *open_node(const struct workload *load)
+{
+    struct sim *sim = mem_new(sizeof(*sim));
+    sim->load = load;
+    rng_init(&sim->rng, 1);
+    start_node(sim, &sim->nodes[0], BALANCE_RANDOM, true);
+    return sim;
+}
+
+static void close_node(struct sim *sim)
+{
+    backend_put(sim->nodes[0].backend);
+    catalog_deinit(&sim->nodes[0].catalog);
+    mem_free(sim);
+}
+
+static struct endpoint *endpoint_at(const struct sim *sim, size_t idx)
+{
+    return backend_endpoints(sim->nodes[0].backend)->entries[idx].endpoint;
+}
+
+static void respond(const struct sim *sim, struct endpoint *endpoint, enum outcome outcome)
+{
+    struct response_watch watch;
+    response_watch_begin(&watch, endpoint, true, sim_clock(sim));
+    if (outcome == OUTCOME_ABANDONED) {
+        response_watch_abandon(&watch, sim_clock(sim));
+    } else {
+        response_watch_answer(&watch, outcome, sim_clock(sim));
+    }
+}
+
+/* Returns how many of 300 sequential requests the first endpoint gets. */
+static int count_first(struct sim *sim)
+{
+    int count = 0;
+    for (int i = 0; i < 300; i++, sim->now_ms += 10) {
+        const struct balance_ask ask = {
+            .rng = &sim->rng, .turn = &sim->nodes[0].turns[0], .now_ms = sim_clock(sim)};
+        bool is_full = false;
+        struct endpoint *picked =
+            balance_pick(backend_endpoints(sim->nodes[0].backend), &ask, &is_full);
+        assert_non_null(picked);
+        respond(sim, picked, OUTCOME_SUCCESS);
+        count += picked == endpoint_at(sim, 0);
+    }
+    return count;
+}
+
+static void test_a_light_endpoint_returns_after_failures(void **state UNUSED)
+{
+    for (int i = 0; i < 8; i++) {
+        bool has_zones = (i & 1) != 0;
+        const struct workload load = {
+            .server_count = 2,
+            .servers = {{.weight = 1, .zone = has_zones ? 1 : 0, .held = !has_zones},
+                        {.weight = (i & 2) != 0 ? 9 : 2, .zone = has_zones ? 2 : 0}}};
+        struct sim *sim = open_node(&load);
+        int before = count_first(sim);
+        for (int j = 0; j < 2; j++) {
+            respond(sim, endpoint_at(sim, 0), (i & 4) != 0 ? OUTCOME_ABANDONED : OUTCOME_FAILURE);
+        }
+        sim->now_ms += 60000;
+        assert_true(before >= 25);
+        assert_in_range(count_first(sim), before * 3 / 4, before * 5 / 4);
+        close_node(sim);
+    }
+}
+
+static void test_errors_of_all_endpoints_make_no_request_wait(void **state UNUSED)
+{
+    for (int i = 0; i < 4; i++) {
+        struct workload load = ample(4);
+        load.nodes = load.limit = 1;
+        load.service_ms = 20;
+        load.rate = (i & 1) != 0 ? 600 : 120;
+        load.error_share = 0.92;
+        load.servers[0].held = i / 2; /* a long request */
+        struct result plain = run(load, BALANCE_ROUND_ROBIN), result = run(load, BALANCE_RANDOM);
+        print_message("mean wait: %.1f ms, against %.1f ms\n", result.waited_ms / result.sent,
+                      plain.waited_ms / plain.sent);
+        assert_true(result.waited_ms / result.sent < plain.waited_ms / plain.sent + 5);
+    }
 }
 
 static void test_a_failing_zone_loses_its_requests(void **state UNUSED)
@@ -371,6 +458,8 @@ int main(void)
         cmocka_unit_test(test_healthy_endpoints_get_their_weights),
         cmocka_unit_test(test_what_happens_everywhere_singles_out_no_endpoint),
         cmocka_unit_test(test_requests_queue_rather_than_fail),
+        cmocka_unit_test(test_a_light_endpoint_returns_after_failures),
+        cmocka_unit_test(test_errors_of_all_endpoints_make_no_request_wait),
         cmocka_unit_test(test_a_failing_zone_loses_its_requests),
         cmocka_unit_test(test_other_policies_ignore_debt),
         cmocka_unit_test(test_panic_mode_only_tries_what_does_not_serve),

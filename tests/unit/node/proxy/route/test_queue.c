@@ -6,6 +6,8 @@
 
 #include "node/base/mem.h"
 #include "node/net/loop.h"
+#include "node/proxy/route/balance.h"
+#include "node/proxy/route/outcomes.h"
 #include "node/proxy/worker/worker.h"
 #include "tests/support/unit.h"
 
@@ -503,6 +505,36 @@ static void test_a_burst_keeps_its_order_although_clients_leave(void **state UNU
     assert_true(result.is_in_order);
 }
 
+static void test_debt_delays_a_request_only_briefly(void **state UNUSED)
+{
+    struct io_loop *io = &workers[0]->io;
+    policy.balance = BALANCE_RANDOM;
+    configure(3, 1, 5);
+    struct seeker holder = begin(0), a = begin(0), b = begin(0);
+    holder.wanted = entry(0);
+    seek(&holder);
+    for (size_t i = 0; i < 40; i++) {
+        outcomes_note(entry(1 + i % 2), OUTCOME_FAILURE, 0, io->now_ms);
+    }
+    seek(&a); /* nothing shows that the full endpoint works */
+    assert_int_equal(a.last, PLACE_TAKEN);
+    give_back(&a);
+
+    endpoint_note_good(entry(0), 0, io->now_ms);
+    seek(&a);
+    seek(&b);
+    assert_true(a.last == PLACE_WAITING && b.last == PLACE_WAITING);
+    io->now_ms += BALANCE_DEBT_WAIT_MS;
+    assert_int_equal(a.waiter.timer.deadline_ms, io->now_ms);
+    place_late(&a.waiter);
+    assert_int_equal(a.waiter.timer.deadline_ms, a.waiter.deadline_ms);
+    worker_settle(workers[0]);
+    assert_true(a.last == PLACE_TAKEN && b.last == PLACE_TAKEN);
+    give_back(&a);
+    give_back(&b);
+    give_back(&holder);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -526,6 +558,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_patient_clients_keep_their_order, setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_burst_keeps_its_order_although_clients_leave, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(test_debt_delays_a_request_only_briefly, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
