@@ -358,6 +358,9 @@ enum proxy_bound backend_bound(const struct backend *backend, const struct proxy
     ask.hash = key.len == 0 ? affinity_client_key(binding->client)
                             : key_of(set->policy.hash_on, key.at, key.len);
     set = balance_tier(set, &ask);
+    if (backend_panics(backend) && backend->available != 0) {
+        ask.scope = BALANCE_SERVING; /* as in balance_in_panic, apart from its trials */
+    }
     const struct set_entry *entry =
         set->ordered ? balance_first(set, &ask) : balance_by_hash(set, &ask);
     if (entry == NULL) {

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/http/h1_edit.h"
 #include "node/proxy/route/balance.h"
+#include "node/proxy/route/outcomes.h"
 #include "node/proxy/route/rules.h"
 #include "tests/unit/node/proxy/specs.h"
 
@@ -276,8 +277,10 @@ static void test_keys(void **state)
 
 static void fill_hashed(struct endpoint_addr addrs[8])
 {
-    const struct proxy_backend policy = {
-        .balance = BALANCE_HASH, .hash_on = PROXY_HASH_HEADER, .hash_name = "X-Key"};
+    const struct proxy_backend policy = {.balance = BALANCE_HASH,
+                                         .hash_on = PROXY_HASH_HEADER,
+                                         .hash_name = "X-Key",
+                                         .panic_percent = 50};
     struct proxy_endpoint from[8];
     struct err_info err;
     for (size_t i = 0; i < 8; i++) {
@@ -324,6 +327,26 @@ static void test_bindings_are_told(void **state)
     assert_int_equal(backend_bound(backends[1], &binding, &told), PROXY_UNBOUND);
 }
 
+static void test_a_key_is_not_bound_to_an_endpoint_that_failed_its_trial(void **state UNUSED)
+{
+    struct endpoint_addr addrs[8], told;
+    char line[64];
+    fill_hashed(addrs);
+    for (size_t i = 1; i < 8; i++) {
+        backend_set_health(backends[0], &addrs[i], PROXY_HEALTH_DOWN, 1);
+        struct endpoint *down = set_find_addr(backend_endpoints(backends[0]), &addrs[i])->endpoint;
+        outcomes_note_trial(down, 1);
+        outcomes_note(down, OUTCOME_FAILURE, 0, 1);
+    }
+    const struct proxy_binding binding = {.head = &head, .bytes = bytes, .path = "/"};
+    for (int i = 0; i < 20; i++) {
+        (void)snprintf(line, sizeof(line), "X-Key: %d\r\n", i);
+        parse("/", line);
+        assert_int_equal(backend_bound(backends[0], &binding, &told), PROXY_BOUND_HASH);
+        assert_int_equal(endpoint_addr_compare(&told, &addrs[0]), 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -335,6 +358,8 @@ int main(void)
                                         teardown),
         cmocka_unit_test_setup_teardown(test_keys, setup, teardown),
         cmocka_unit_test_setup_teardown(test_bindings_are_told, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            test_a_key_is_not_bound_to_an_endpoint_that_failed_its_trial, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
