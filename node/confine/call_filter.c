@@ -122,6 +122,9 @@ static void add_rules(struct call_rules *rules, enum confine_children children)
     if (!may_trace) {
         deny(rules, "ptrace", EPERM);
     }
+    /* The kernel lets a process lower the limits of any other with the same user, and the keeper
+     * would pass them on to the programs that it starts. */
+    deny_if(rules, "prlimit64", EPERM, 1, &SCMP_A0(SCMP_CMP_NE, 0));
     deny_children(rules, children);
 #ifndef SYS_socketcall /* which passes the arguments in memory, where a filter cannot read them */
     deny_families(rules, "socket");

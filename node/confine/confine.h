@@ -52,7 +52,7 @@ void confine_plan_deinit(struct confine_plan *plan);
  */
 bool confine_drop_capabilities(const struct confine_plan *plan);
 
-/* Limits the process to the plan's paths with Landlock. */
+/* Limits the process to the plan's paths with Landlock. Exits if it lacks memory or files. */
 void confine_limit_files(const struct confine_plan *plan);
 
 enum confine_children {

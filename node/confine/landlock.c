@@ -3,6 +3,7 @@
  */
 #include "node/confine/confine_int.h"
 
+#include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/path_refusal.h"
 
@@ -12,6 +13,8 @@
 #include <limits.h>
 #include <linux/landlock.h>
 #include <linux/magic.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/vfs.h>
@@ -156,6 +159,10 @@ void confine_limit_files(const struct confine_plan *plan)
     if (error == 0) {
         confine_outcome.landlock = (struct confine_mechanism){.state = CONFINE_ON};
         path_refusal_enable();
+    } else if (error == EMFILE || error == ENFILE || error == ENOMEM) {
+        /* A compromised predecessor can cause a shortage, so it must not turn Landlock off. */
+        log_error("cannot apply Landlock", "reason=\"%s\"", strerror(error));
+        _exit(EXIT_FAILURE);
     } else {
         confine_set_unavailable(&confine_outcome.landlock, "landlock", error);
     }

@@ -20,17 +20,17 @@ AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-group
 DENIED = {
     **dict.fromkeys(("execve", "execveat", "fork", "spawn", "process_vm_readv", "process_vm_writev", "pidfd_getfd",
                      "unshare", "setns", "mount", "bpf", "perf_event_open", "userfaultfd", "keyctl", "finit_module",
-                     "open_by_handle_at", "tiocsti", "tiocsti_wide", "raw"), errno.EPERM),
+                     "open_by_handle_at", "tiocsti", "tiocsti_wide", "raw", "prlimit_other"), errno.EPERM),
     **dict.fromkeys(("clone3", "io_uring_setup"), errno.ENOSYS),
     **dict.fromkeys(("packet", "packet_wide", "netlink_wide"), errno.EAFNOSUPPORT),
     **dict.fromkeys(("netlink_usersock", "netfilter", "netfilter_wide"), errno.EPROTONOSUPPORT),
 }
-ALLOWED = ("netlink_route", "netlink_diag", "tcp", "unix", "kill")
+ALLOWED = ("netlink_route", "netlink_diag", "tcp", "unix", "kill", "prlimit_own")
 # Without confinement these succeed, or the kernel rejects their arguments. The others depend on its configuration.
 SUCCEED = ("fork", "spawn", "unshare", "raw", "packet", "packet_wide", "netlink_usersock", "netfilter",
            "netfilter_wide", "netlink_wide")
 REACH_THE_KERNEL = ("execve", "execveat", "clone3", "pidfd_getfd", "process_vm_readv", "setns", "mount", "tiocsti",
-                    "tiocsti_wide")
+                    "tiocsti_wide", "prlimit_other")
 
 
 def calls(read_log, place):

@@ -46,6 +46,8 @@ static const struct attempt attempts[] = {
     {"process_vm_readv", SYS_process_vm_readv, {0}, false},
     {"process_vm_writev", SYS_process_vm_writev, {0}, false},
     {"pidfd_getfd", SYS_pidfd_getfd, {-1}, false},
+    {"prlimit_other", SYS_prlimit64, {-1}, false}, /* no process has this ID */
+    {"prlimit_own", SYS_prlimit64, {0}, false},
     {"io_uring_setup", SYS_io_uring_setup, {0}, false},
     {"unshare", SYS_unshare, {0}, false},
     {"setns", SYS_setns, {-1}, false},

@@ -203,3 +203,10 @@ def test_the_lists_of_paths_are_checked(node, tmp_path):
     missing = run_skeind(*node.arguments(), "--check", "--confinement.landlock", "true",
                          "--confinement.writePaths", str(tmp_path / "none"))
     assert missing.returncode == 64 and "create it, or list its folder" in missing.stderr
+
+
+def test_a_shortage_does_not_turn_landlock_off(node):
+    wrap(node, *confinement.outer_filter("ENFILE", "landlock_create_ruleset"))
+    start(node)
+    until(lambda: node.process.poll() is not None, "the start fails")
+    assert node.process.returncode == 1 and "cannot apply Landlock" in node.log()
