@@ -601,7 +601,8 @@ void *beat_loop_run(void *arg)
     if (send_frame(thread, BEAT_FRAME_END) && legacy != NULL) {
         (void)beat_legacy_write(stream_fd, legacy);
     }
-    fds_close(thread->config.fds, BEAT_FDS);
+    fds_close(&thread->config.fds[BEAT_FD_WAKE], 1);
+    (void)shutdown(stream_fd, SHUT_RDWR); /* beat_thread_join closes it */
     close_legacy(legacy);
     close_legacy(thread->legacy);
     claim_free(thread->core);

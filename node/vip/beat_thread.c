@@ -3,6 +3,7 @@
  */
 #include "node/vip/beat_thread.h"
 
+#include "node/base/fd_message.h"
 #include "node/base/mem.h"
 #include "node/vip/beat_int.h"
 
@@ -11,6 +12,7 @@
 #include <signal.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 
 enum {
     STACK_BYTES = 2 * 1024 * 1024, /* thread sanitizers put more than 1 MiB of their own there */
@@ -101,7 +103,12 @@ void beat_thread_join(struct beat_thread *thread)
     if (thread == NULL) {
         return;
     }
+    int *stream_fd = &thread->config.fds[BEAT_FD_STREAM];
+    if (thread->has_ended) { /* its last writes may be waiting for a node that does not read */
+        (void)shutdown(*stream_fd, SHUT_RDWR);
+    }
     (void)pthread_join(thread->thread, NULL); /* it is joinable, once */
+    fds_close(stream_fd, 1);
     (void)munmap(thread->stack, STACK_GUARD_BYTES + STACK_BYTES);
     (void)munlock(thread, sizeof(*thread));
     mem_free(thread);

@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "node/keeper/link/beat_link.h"
 #include "node/keeper/link/keeper_link.h"
+#include "node/vip/beat_mail.h"
 #include "tests/support/unit.h"
 
 #include <poll.h>
@@ -247,6 +248,33 @@ static void an_invalid_world_ends_the_thread(void **state)
     beat_keys_free(keys);
 }
 
+static void a_join_does_not_wait_for_the_node_to_read_the_legacy(void **state UNUSED)
+{
+    static const struct beat_mail mail = {.ending = BEAT_DETACH, .keys.count = 1};
+    int wake[2], stream[2];
+    assert_int_equal(socketpair(AF_UNIX, SOCK_SEQPACKET, 0, wake), 0);
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, stream), 0);
+    assert_int_equal(setsockopt(stream[1], SOL_SOCKET, SO_SNDBUF, &(int){1}, sizeof(int)), 0);
+    const struct beat_config config = {.is.self = 1,
+                                       .fds = {wake[1], stream[1], socket(AF_INET, SOCK_DGRAM, 0)}};
+    struct beat_thread *thread = NULL;
+    assert_int_equal(beat_thread_start(&config, &thread, NULL), RC_OK);
+    assert_true(beat_bytes_write(stream[0], &mail, sizeof(mail)));
+    for (struct beat_frame frame = {0}; frame.type != BEAT_FRAME_END;) {
+        assert_true(beat_bytes_read(stream[0], &frame, sizeof(frame)));
+        if (frame.type == BEAT_FRAME_REPORT) {
+            beat_report_free(beat_report_read(stream[0]));
+        }
+    }
+    assert_true(beat_thread_has_ended(thread));
+    (void)alarm(20);
+    beat_thread_join(thread);
+    (void)alarm(0);
+    assert_null(beat_legacy_read(stream[0])); /* it did not fit into the socket */
+    (void)close(wake[0]);
+    (void)close(stream[0]);
+}
+
 int main(void)
 {
     int pair[2];
@@ -259,6 +287,7 @@ int main(void)
         cmocka_unit_test(strangers),
         cmocka_unit_test(an_invalid_world_ends_the_thread),
         cmocka_unit_test(the_counter_passes_that_of_a_peer),
+        cmocka_unit_test(a_join_does_not_wait_for_the_node_to_read_the_legacy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
