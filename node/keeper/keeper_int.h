@@ -13,6 +13,7 @@
 #include <stdatomic.h>
 
 enum { KEEPER_JOBS_MAX = 16, KEEPER_SURVEYS_MAX = 16, KEEPER_OBSERVERS_MAX = 32 };
+enum { KEEPER_SUCCESSORS_MAX = 4 }; /* those of failed upgrades may still be exiting */
 
 /* A command, or the first process of a successor. */
 struct keeper_job {
@@ -35,6 +36,8 @@ struct keeper {
     const struct keeper_config *config;
     struct beat_thread *heartbeats;
     struct keeper_job jobs[KEEPER_JOBS_MAX];
+    int successor_fds[KEEPER_SUCCESSORS_MAX]; /* each hangs up when its successor has exited */
+    size_t successor_count;
     struct keeper_trial trial;
     bool has_machine; /* while there are surveys */
     struct machine machine;

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/net/handoff.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <net/if.h>
 #include <signal.h>
@@ -129,7 +130,8 @@ int keeper_run_dns_command(struct keeper *keeper, struct keeper_call *call)
 /* ---- the successor ---- */
 
 /* Returns an errno value, or 0. */
-static int spawn_successor(const struct keeper_config *config, int channel_fd, pid_t *ret_pid)
+static int spawn_successor(const struct keeper_config *config, int channel_fd, int life_fd,
+                           pid_t *ret_pid)
 {
     size_t count = 0;
     while (environ[count] != NULL) {
@@ -147,6 +149,9 @@ static int spawn_successor(const struct keeper_config *config, int channel_fd, p
     (void)posix_spawnattr_setsigmask(&attr, &none);
     (void)posix_spawnattr_setflags(&attr, POSIX_SPAWN_SETSIGMASK);
     int error = posix_spawn_file_actions_adddup2(&actions, channel_fd, HANDOFF_FD);
+    if (error == 0) { /* this only clears FD_CLOEXEC */
+        error = posix_spawn_file_actions_adddup2(&actions, life_fd, life_fd);
+    }
     if (error == 0) {
         error = posix_spawn(ret_pid, config->program, &actions, &attr, config->argv, variables);
     }
@@ -156,14 +161,46 @@ static int spawn_successor(const struct keeper_config *config, int channel_fd, p
     return error;
 }
 
+/*
+ * A successor outlives its launcher, so it inherits a socket whose end shows its exit. Its spawner
+ * closes all sockets, so later generations do not collect them. Returns an errno value, or 0.
+ */
+static int launch_successor(struct keeper *keeper, int channel_fd, pid_t *ret_pid)
+{
+    int pair[2];
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0) {
+        return errno;
+    }
+    /* pair[1] is the higher number, so it is not HANDOFF_FD, which follows stderr. */
+    int error = spawn_successor(keeper->config, channel_fd, pair[1], ret_pid);
+    (void)close(pair[1]);
+    keeper->successor_fds[keeper->successor_count++] = pair[0];
+    return error;
+}
+
+static void forget_exited_successors(struct keeper *keeper)
+{
+    for (size_t i = keeper->successor_count; i-- > 0;) {
+        if (poll(&(struct pollfd){.fd = keeper->successor_fds[i]}, 1, 0) > 0) {
+            (void)close(keeper->successor_fds[i]);
+            keeper->successor_fds[i] = keeper->successor_fds[--keeper->successor_count];
+        }
+    }
+}
+
 int keeper_run_successor(struct keeper *keeper, struct keeper_call *call)
 {
     const struct keeper_config *config = keeper->config;
+    forget_exited_successors(keeper);
+    if (keeper->successor_count == KEEPER_SUCCESSORS_MAX) {
+        return err_set(&call->response.err, RC_FULL,
+                       "the processes of %d earlier upgrades still run", KEEPER_SUCCESSORS_MAX);
+    }
     struct keeper_job *job = add_job(keeper, call);
     if (job == NULL) {
         return err_set(&call->response.err, RC_FULL, "too many commands run");
     }
-    int error = spawn_successor(config, call->fds[1], &job->launcher);
+    int error = launch_successor(keeper, call->fds[1], &job->launcher);
     if (error != 0) {
         call->fds[0] = job->fd;
         job->is_used = false;
@@ -226,6 +263,7 @@ void keeper_jobs_turn(struct keeper *keeper)
 /* A successor is left to find out by itself that the node is gone. */
 void keeper_jobs_close(struct keeper *keeper)
 {
+    fds_close(keeper->successor_fds, keeper->successor_count);
     for (struct keeper_job *job = keeper->jobs; job < keeper->jobs + KEEPER_JOBS_MAX; job++) {
         if (job->is_used) {
             program_close(&job->command);
