@@ -61,6 +61,7 @@ struct container *container_new(const json_t *inspected)
     }
     struct container *self = mem_new(sizeof(*self));
     self->state = extract_state(inspected);
+    self->project_middlewares = json_object();
     self->id = text_at(self->state, "id");
     self->name = text_at(self->state, "name");
     self->name += self->name[0] == '/';
@@ -90,6 +91,7 @@ void container_free(struct container *container)
             json_decref(container->problems[i]);
         }
         labels_deinit(&container->labels);
+        json_decref(container->project_middlewares);
         json_decref(container->state);
         mem_free(container);
     }

@@ -81,14 +81,20 @@ struct container {
     const char *native;  /* the value of NATIVE_LABEL, or NULL */
     struct container_labels labels;
     uint64_t created_ms;
-    bool is_ready;                        /* it runs, and passes its health check if it has one */
-    uint64_t stopping_until_ms;           /* it has received its stop signal; 0: it has not */
+    bool is_ready;               /* it runs, and passes its health check if it has one */
+    uint64_t stopping_until_ms;  /* it has received its stop signal; 0: it has not */
+    json_t *project_middlewares; /* the set of those that it has ever found in its own project */
     json_t *problems[CONTAINER_PROBLEMS]; /* sets of sentences, from the last translation */
 };
 
 /* Reads the response of GET /containers/ID/json. NULL: it does not run, or has not opted in. */
 struct container *container_new(const json_t *inspected);
 void container_free(struct container *container); /* accepts NULL */
+
+static inline bool container_can_serve(const struct container *container)
+{
+    return container->is_ready && container->stopping_until_ms == 0;
+}
 
 /* Records "LABEL: TEXT". Bytes other than printable ASCII become question marks. */
 void container_report(struct container *container, enum container_problem kind, const char *label,

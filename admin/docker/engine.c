@@ -109,6 +109,7 @@ bool engine_read_container(struct docker_engine *engine, const char *id, const j
             container_free(container);
             return true;
         }
+        json_object_update(container->project_middlewares, old->project_middlewares);
         if (text_at_is(old->state, "started", text_at(container->state, "started"))) {
             container->stopping_until_ms = old->stopping_until_ms;
         }

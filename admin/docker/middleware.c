@@ -6,11 +6,14 @@
 
 #include "node/base/ascii.h"
 #include "node/base/buf.h"
+#include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "node/base/url.h"
 
+#include "admin/reconcile/http.h"
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -70,32 +73,71 @@ static void add_basic_auth(struct middleware_chain *chain, const struct section 
     json_decref(users);
 }
 
-/* Only containers can resolve the name of a container, so the nodes need its address. */
-static json_t *find_auth_address(const struct middleware_chain *chain,
-                                 const struct url_origin *origin, struct err_info *err)
+/* Only the project that defines the middleware counts, so that no other can take over the name,
+ * even while the right container is stopped. Containers without Compose are unrelated, so none of
+ * them may override a DNS name. */
+static const struct container *find_auth_container(const struct middleware_chain *chain,
+                                                   const char *host)
 {
+    const char *project = chain->owner->project;
     const struct container *found = NULL;
+    if (project[0] == '\0' && strchr(host, '.') != NULL) {
+        return NULL;
+    }
     for (const struct container *at = chain->translation->containers; at != NULL;
          at = at->hh.next) {
-        bool is_own = strcmp(at->project, chain->container->project) == 0;
-        if ((strcmp(at->name, origin->host) == 0 ||
-             (is_own && strcmp(at->service, origin->host) == 0)) &&
-            (found == NULL || at->created_ms > found->created_ms)) {
+        if (strcmp(at->project, project) != 0 ||
+            (strcmp(at->name, host) != 0 && strcmp(at->service, host) != 0)) {
+            continue;
+        }
+        if (found == NULL || container_can_serve(at) > container_can_serve(found) ||
+            (container_can_serve(at) == container_can_serve(found) &&
+             at->created_ms > found->created_ms)) {
             found = at;
         }
     }
+    return found;
+}
+
+/* Only containers can resolve the name of a container, so each agent registers the one of its
+ * machine. Different addresses get different Backends, so that they never share requests. */
+static int set_auth_backend(struct middleware_chain *chain, const struct url_origin *origin,
+                            struct err_info *err)
+{
+    const struct container *found = find_auth_container(chain, origin->host);
     char address[ADDR_TEXT_MAX];
-    if (found != NULL) {
-        int rc = container_address(found, origin->port, chain->translation->options, address, err);
-        return rc == RC_OK ? json_string(address) : NULL;
+    if (found == NULL && strpbrk(origin->host, ".:") == NULL) {
+        return err_set(err, RC_INVALID,
+                       "no container with traefik.enable has the name %.64s in the middleware's "
+                       "project; define the middleware on that container",
+                       origin->host);
     }
-    if (strpbrk(origin->host, ".:") == NULL) {
-        (void)err_set(err, RC_INVALID, "no container with traefik.enable has the name %.64s",
-                      origin->host);
-        return NULL;
+    if (found != NULL &&
+        service_address(chain->translation, found, origin->port, address, err) != RC_OK) {
+        return RC_INVALID;
     }
-    return json_sprintf(strchr(origin->host, ':') != NULL ? "[%s]:%u" : "%s:%u", origin->host,
-                        origin->port);
+    json_t *target = json_sprintf(strchr(origin->host, ':') != NULL ? "[%s]:%u" : "%s:%u",
+                                  origin->host, origin->port);
+    char *identity = mem_printf("%s %d %d %s", text_of(target), origin->is_https, found != NULL,
+                                found != NULL ? found->project : "");
+    char *name = mem_printf("%s.auth-%016" PRIx64, chain->name,
+                            hash_sip64(0, 0, identity, strlen(identity)));
+    json_t *spec = json_pack(
+        "{s:o*,s:o*}", "endpoints", found == NULL ? json_pack("[{s:O}]", "address", target) : NULL,
+        "tls", origin->is_https ? json_pack("{s:s}", "serverName", origin->host) : NULL);
+    json_t *backend = docker_document(chain->translation, "Backend", name, spec);
+    bool is_valid = docker_document_is_valid(backend, err);
+    if (is_valid) {
+        value_replace(&chain->backend, json_incref(backend));
+        value_replace(&chain->endpoint,
+                      found != NULL ? service_endpoint(chain->translation, found, name, address)
+                                    : NULL);
+    }
+    json_decref(backend);
+    json_decref(target);
+    mem_free(identity);
+    mem_free(name);
+    return is_valid ? RC_OK : RC_INVALID;
 }
 
 static void add_forward_auth(struct middleware_chain *chain, const struct section *section)
@@ -103,27 +145,19 @@ static void add_forward_auth(struct middleware_chain *chain, const struct sectio
     const char *url = section_value(section, "forwardauth.address");
     struct url_origin origin;
     struct err_info err;
-    json_t *address = NULL;
+    int rc;
     if (url == NULL || !url_origin_parse(url, &origin)) {
-        (void)err_set(&err, RC_INVALID, "expected a URL with http:// or https://");
+        rc = err_set(&err, RC_INVALID, "expected a URL with http:// or https://");
     } else if (changes_path(chain)) {
-        (void)err_set(&err, RC_INVALID, "it must come before middlewares that change the path");
+        rc = err_set(&err, RC_INVALID, "it must come before middlewares that change the path");
     } else {
-        address = find_auth_address(chain, &origin, &err);
+        rc = set_auth_backend(chain, &origin, &err);
     }
-    if (address == NULL) {
+    if (url == NULL || rc != RC_OK) {
         fail(chain, section, "forwardauth.address", err.text);
         return;
     }
-    char *name = mem_printf("%s.auth", chain->name);
-    json_decref(chain->backend);
-    chain->backend = docker_document(
-        chain->translation, "Backend", name,
-        json_pack("{s:[{s:O}],s:o*}", "endpoints", "address", address, "tls",
-                  origin.is_https ? json_pack("{s:s}", "serverName", origin.host) : NULL));
-    /* The agent compares Backends without their endpoints, so it needs this to see a change. */
-    json_object_set_new(value_at(chain->backend, "metadata"), "annotations",
-                        json_pack("{s:o}", "skein.dev/address", address));
+    const char *name = text_at(chain->backend, "metadata.name");
     const struct url_parts parts = url_split(url, strlen(url));
     json_t *headers = section_list(section, "forwardauth.authresponseheaders");
     set_once(chain, section, "auth",
@@ -132,7 +166,6 @@ static void add_forward_auth(struct middleware_chain *chain, const struct sectio
                        json_sprintf("%s%s", parts.rest[0] == '/' ? "" : "/", parts.rest),
                        "responseHeaders", json_array_size(headers) > 0 ? headers : NULL));
     json_decref(headers);
-    mem_free(name);
 }
 
 static void add_allow_list(struct middleware_chain *chain, const struct section *section)
@@ -326,14 +359,27 @@ static bool adds_up(const char *field)
     return label_is_among(field, "headers rateLimits denyFrom denyMethods tls");
 }
 
-static void apply_policy(struct middleware_chain *chain, const char *name, const char *label)
+/* Returns the Policy that stands for the middleware, or NULL. */
+static const json_t *find_policy(const struct middleware_chain *chain, const char *name)
 {
     char own[DOCKER_NAME_SIZE];
     char *id = mem_printf("Policy/%s", docker_name(name, own));
     char *selector = mem_printf(MIDDLEWARE_LABEL "%s", own);
     const json_t *policy = json_object_get(chain->translation->stored, id);
+    bool fits =
+        text_at_is(policy, "spec.selector", selector) && value_at(policy, "spec.hosts") == NULL;
+    mem_free(selector);
+    mem_free(id);
+    return fits ? policy : NULL;
+}
+
+static void apply_policy(struct middleware_chain *chain, const char *name, const char *label)
+{
+    char own[DOCKER_NAME_SIZE];
+    char *selector = mem_printf(MIDDLEWARE_LABEL "%s", docker_name(name, own));
+    const json_t *policy = find_policy(chain, name);
     chain->restricts = true;
-    if (!text_at_is(policy, "spec.selector", selector) || value_at(policy, "spec.hosts") != NULL) {
+    if (policy == NULL) {
         container_report(chain->container, CONTAINER_CLOSED, label,
                          "the middleware %.64s is unknown; create the Policy %s with the selector "
                          "%s and no hosts",
@@ -352,7 +398,31 @@ static void apply_policy(struct middleware_chain *chain, const char *name, const
         }
     }
     mem_free(selector);
-    mem_free(id);
+}
+
+/* The definition of an unrelated container must not silently replace the one that a router has. */
+static bool may_use(struct middleware_chain *chain, const struct container *owner, const char *name,
+                    bool has_provider, const char *label)
+{
+    const struct container *user = chain->owner;
+    if (owner == user || (user->project[0] != '\0' && strcmp(owner->project, user->project) == 0)) {
+        json_object_set_new(user->project_middlewares, name, json_true());
+        return true;
+    }
+    if (json_object_get(user->project_middlewares, name) != NULL) {
+        container_report(chain->container, CONTAINER_CLOSED, label,
+                         "the project no longer defines the middleware %.64s, and that of the "
+                         "container %.64s does not replace it",
+                         name, owner->name);
+    } else if (!has_provider && find_policy(chain, name) != NULL) {
+        container_report(chain->container, CONTAINER_CLOSED, label,
+                         "both a Policy and the container %.64s define %.64s; add @file or @docker",
+                         owner->name, name);
+    } else {
+        return true;
+    }
+    chain->has_failed = chain->restricts = true;
+    return false;
 }
 
 static void apply_names(struct middleware_chain *chain, const json_t *names, const char *label)
@@ -367,16 +437,17 @@ static void apply_names(struct middleware_chain *chain, const json_t *names, con
         const char *text = text_of(json_array_get(names, i));
         char *name = mem_strndup(text, strcspn(text, "@"));
         const char *provider = text + strlen(name);
-        const struct container *owner;
+        const struct container *user = chain->owner, *owner;
         const struct section *section = NULL;
         if (provider[0] == '\0' || strcmp(provider, "@docker") == 0) {
-            section = translation_find(chain->translation, chain->container, HTTP_MIDDLEWARE, name,
-                                       &owner);
+            section = translation_find(chain->translation, user, HTTP_MIDDLEWARE, name, &owner);
         }
-        if (section != NULL) {
-            apply_section(chain, section);
-        } else {
+        if (section == NULL) {
             apply_policy(chain, name, label);
+        } else if (may_use(chain, owner, name, provider[0] != '\0', label)) {
+            chain->owner = owner;
+            apply_section(chain, section);
+            chain->owner = user;
         }
         mem_free(name);
     }
@@ -384,6 +455,7 @@ static void apply_names(struct middleware_chain *chain, const json_t *names, con
 
 void middlewares_apply(struct middleware_chain *chain, const json_t *names, const char *label)
 {
+    chain->owner = chain->container;
     chain->spec = json_object();
     chain->labels = json_object();
     chain->inherited = json_object();
@@ -408,10 +480,10 @@ void middlewares_apply(struct middleware_chain *chain, const json_t *names, cons
 
 void middlewares_deinit(struct middleware_chain *chain)
 {
-    json_t *all[] = {chain->spec,         chain->labels,
-                     chain->backend,      chain->inherited,
-                     chain->stripped,     chain->before_redirect,
-                     chain->before_regex, chain->labels_before_redirect};
+    json_t *all[] = {
+        chain->spec,     chain->labels,          chain->backend,      chain->inherited,
+        chain->stripped, chain->before_redirect, chain->before_regex, chain->labels_before_redirect,
+        chain->endpoint};
     for (size_t i = 0; i < ARRAY_LEN(all); i++) {
         json_decref(all[i]);
     }

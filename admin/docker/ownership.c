@@ -2,25 +2,31 @@
  * The newest container wins. Each shared object has the rank of the container that it came from,
  * and each Endpoint has its container's rank and the ids of its definitions. The Endpoints
  * therefore tell every agent which containers still exist.
+ *
+ * Between applications, a clash of router names must not remove an access rule. A stored router
+ * therefore keeps its name against one that would drop a rule, and a loser's rules are closed.
  */
 #include "admin/docker/ownership.h"
 
 #include "admin/reconcile/http.h"
+#include "admin/reconcile/ledger.h"
+#include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "proto/managed.h"
 
+#include <inttypes.h>
 #include <strings.h>
 
 /* The objects of one write arrive as separate events, so a vacancy must last before it counts. */
 enum { VACANCY_MS = 2000 };
 
 struct evidence {
-    const struct translation *translation;
-    json_t *stored;   /* by id: the object with the highest rank */
-    json_t *running;  /* by id: the set of ranks of other agents' containers that define it */
-    json_t *newest;   /* by id: the index of the local definition with the highest rank */
-    json_t *served;   /* the request keys of the local definitions' Routes */
-    json_t *rivalled; /* the ids whose stored Routes have such a key */
+    struct translation *translation;
+    json_t *objects; /* by id: all stored objects */
+    json_t *stored;  /* by id: the object with the highest rank */
+    json_t *running; /* by id: the set of ranks of other agents' containers that define it */
+    json_t *newest;  /* by id: the index of the local definition with the highest rank */
+    json_t *served;  /* the request keys of the local definitions' Routes */
 };
 
 const char *docker_annotation(const json_t *object, const char *key)
@@ -41,11 +47,123 @@ static char *request_key(const json_t *object)
                       integer_at(spec, "port"));
 }
 
+/* ---- clashes of names ---- */
+
+static bool is_placeholder(const json_t *route)
+{
+    const char *suffix = strstr(text_at(route, "spec.host"), UNSERVED_DOMAIN);
+    return suffix != NULL && strcmp(suffix, UNSERVED_DOMAIN) == 0;
+}
+
+/* Identifies the requests of a Route, whether a node or the translation has spelled it (mem_free).
+ */
+static char *selection_key(const struct translation *translation, const json_t *route)
+{
+    json_t *closed = json_array();
+    closed_routes_add(translation, closed, "key", value_at(route, "spec"));
+    uint64_t sum = 0;
+    for (size_t i = 0; i < json_array_size(closed); i++) {
+        json_t *shown = ledger_as_shown(kind_by_name("Route"), json_array_get(closed, i));
+        sum += ledger_digest(value_at(shown, "spec"));
+        json_decref(shown);
+    }
+    json_decref(closed);
+    return mem_printf("%" PRIx64, sum);
+}
+
+/* Returns a new array of the Routes whose requests `successors` do not take, or take without
+ * protection although they had some. */
+static json_t *displaced_routes(const struct translation *translation, const json_t *routes,
+                                const json_t *successors, bool only_protected)
+{
+    json_t *taken = json_object(), *displaced = json_array();
+    for (size_t i = 0; i < json_array_size(successors); i++) {
+        const json_t *route = json_array_get(successors, i);
+        char *key = selection_key(translation, route);
+        json_object_set_new(taken, key, json_boolean(route_restricts_access(route)));
+        mem_free(key);
+    }
+    for (size_t i = 0; i < json_array_size(routes); i++) {
+        json_t *route = json_array_get(routes, i);
+        char *key = selection_key(translation, route);
+        const json_t *successor = json_object_get(taken, key);
+        bool is_displaced = route_restricts_access(route) ? !json_is_true(successor)
+                                                          : successor == NULL && !only_protected;
+        if (is_displaced && !is_placeholder(route)) {
+            json_array_append(displaced, route);
+        }
+        mem_free(key);
+    }
+    json_decref(taken);
+    return displaced;
+}
+
+static bool displaces(const struct translation *translation, const json_t *routes,
+                      const json_t *successors, bool only_protected)
+{
+    json_t *displaced = displaced_routes(translation, routes, successors, only_protected);
+    bool has_any = json_array_size(displaced) > 0;
+    json_decref(displaced);
+    return has_any;
+}
+
+/* Whether the definition would remove an access rule of another application that still runs. */
+static bool must_yield(const struct evidence *evidence, const struct definition *definition)
+{
+    const struct translation *translation = evidence->translation;
+    const json_t *stored = json_object_get(evidence->stored, definition->id);
+    const char *application = docker_annotation(stored, APPLICATION_ANNOTATION);
+    if (!definition->is_router || stored == NULL ||
+        strcmp(application, definition->application) == 0) {
+        return false;
+    }
+    bool runs = json_object_get(json_object_get(evidence->running, definition->id),
+                                rank_of(stored)) != NULL;
+    for (size_t i = 0; i < translation->count; i++) {
+        runs |= strcmp(translation->definitions[i].id, definition->id) == 0 &&
+                strcmp(translation->definitions[i].application, application) == 0;
+    }
+    return runs && displaces(translation, json_object_get(evidence->objects, definition->id),
+                             definition->documents, true);
+}
+
+/* The closed Routes have an id of their own, and win over the winner's for the same requests. */
+static void close_displaced(struct translation *translation, size_t index, const json_t *successors)
+{
+    const struct definition loser = translation->definitions[index];
+    json_t *routes = displaced_routes(translation, loser.documents, successors, true);
+    if (json_array_size(routes) > 0) {
+        char *name =
+            mem_printf("%s.lost-%08x", strchr(loser.id, '/') + 1,
+                       (uint32_t)hash_sip64(0, 0, loser.application, strlen(loser.application)));
+        struct definition *lost =
+            definition_add(translation, loser.container, "router", name, loser.label);
+        lost->is_router = true;
+        lost->rank = mem_strdup(loser.rank);
+        lost->application = mem_strdup(loser.application);
+        for (size_t i = 0; i < json_array_size(routes); i++) {
+            json_t *spec = json_copy(value_at(json_array_get(routes, i), "spec"));
+            json_object_set_new(spec, "priority", json_integer(integer_at(spec, "priority") + 1));
+            char *own = mem_printf("%s.%zu", name, i + 1);
+            json_array_append_new(lost->documents,
+                                  docker_document(translation, "Route", own, spec));
+            mem_free(own);
+        }
+        definition_close(translation, lost);
+        definition_announce(translation, lost);
+        mem_free(name);
+    }
+    json_decref(routes);
+}
+
+/* ---- evidence ---- */
+
 static void see_definition(struct evidence *evidence, size_t index)
 {
     const struct definition *all = evidence->translation->definitions;
     const json_t *best = json_object_get(evidence->newest, all[index].id);
-    if (best == NULL || strcmp(all[index].rank, all[json_integer_value(best)].rank) > 0) {
+    if ((best == NULL || strcmp(all[index].rank, all[json_integer_value(best)].rank) > 0) &&
+        !must_yield(evidence, &all[index])) {
         json_object_set_new(evidence->newest, all[index].id, json_integer((json_int_t)index));
     }
     for (size_t i = 0; i < json_array_size(all[index].documents); i++) {
@@ -84,11 +202,10 @@ static void see_object(struct evidence *evidence, json_t *object)
     if (strcmp(rank_of(object), rank_of(json_object_get(evidence->stored, id))) > 0) {
         json_object_set(evidence->stored, id, object);
     }
-    char *key = request_key(object);
-    if (json_object_get(evidence->served, key) != NULL) {
-        json_object_set_new(evidence->rivalled, id, json_true());
+    if (json_object_get(evidence->objects, id) == NULL) {
+        json_object_set_new(evidence->objects, id, json_array());
     }
-    mem_free(key);
+    json_array_append(json_object_get(evidence->objects, id), object);
 }
 
 static bool is_own(const struct evidence *evidence, const char *rank)
@@ -137,7 +254,14 @@ static bool is_replaced(const struct evidence *evidence, const char *id, const j
             return true;
         }
     }
-    return json_object_get(evidence->rivalled, id) != NULL;
+    const json_t *objects = json_object_get(evidence->objects, id);
+    bool has_rival = false;
+    for (size_t i = 0; i < json_array_size(objects); i++) {
+        char *key = request_key(json_array_get(objects, i));
+        has_rival |= json_object_get(evidence->served, key) != NULL;
+        mem_free(key);
+    }
+    return has_rival;
 }
 
 static bool may_delete(struct shared_claims *claims, const struct shared_claims *earlier,
@@ -158,41 +282,61 @@ static bool may_delete(struct shared_claims *claims, const struct shared_claims 
 }
 
 /* In a rollout, containers of one service differ. Between services, that is a mistake. */
-static void report_losers(const struct evidence *evidence)
+static void check_clash(const struct evidence *evidence, size_t index)
 {
-    const struct translation *translation = evidence->translation;
-    for (size_t i = 0; i < translation->count; i++) {
-        const struct definition *loser = &translation->definitions[i];
-        const struct definition *winner =
-            &translation
-                 ->definitions[json_integer_value(json_object_get(evidence->newest, loser->id))];
-        if (strcmp(loser->application, winner->application) != 0 &&
-            !json_equal(loser->documents, winner->documents)) {
-            container_report(loser->container, CONTAINER_CLOSED, loser->label,
-                             "the newer container %.64s defines this name differently",
-                             winner->container->name);
-        }
+    struct translation *translation = evidence->translation;
+    const struct definition *loser = &translation->definitions[index];
+    const json_t *stored = json_object_get(evidence->stored, loser->id);
+    const json_t *newest = json_object_get(evidence->newest, loser->id);
+    const struct definition *local = &translation->definitions[json_integer_value(newest)];
+    const char *application = local->application, *rank = local->rank;
+    const json_t *successors = local->documents;
+    bool is_remote =
+        newest == NULL || (strcmp(rank_of(stored), rank) > 0 && !is_own(evidence, rank_of(stored)));
+    if (is_remote) {
+        application = docker_annotation(stored, APPLICATION_ANNOTATION);
+        rank = rank_of(stored);
+        successors = json_object_get(evidence->objects, loser->id);
+    }
+    if (strcmp(loser->application, application) == 0) {
+        return;
+    }
+    bool differs = !json_equal(loser->documents, successors);
+    if (is_remote && newest != NULL) { /* stored objects are normalized, and have no secrets */
+        differs = loser->is_router && displaces(translation, loser->documents, successors, false);
+    }
+    if (differs) {
+        const char *space = strrchr(rank, ' ');
+        container_report(loser->container, CONTAINER_CLOSED, loser->label,
+                         "the container %.128s defines this name differently; rename one of them",
+                         space != NULL ? space + 1 : rank);
+        close_displaced(translation, index, successors);
     }
 }
 
-void claims_decide(struct shared_claims *claims, const struct translation *translation,
-                   uint64_t now)
+void claims_decide(struct shared_claims *claims, struct translation *translation, uint64_t now)
 {
     struct shared_claims earlier = *claims;
     *claims = (struct shared_claims){json_object(), json_object(), json_object(), json_object(),
                                      UINT64_MAX};
     struct evidence evidence = {translation,   json_object(), json_object(),
                                 json_object(), json_object(), json_object()};
-    for (size_t i = 0; i < translation->count; i++) {
-        see_definition(&evidence, i);
-    }
     const char *id;
     json_t *value;
     json_object_foreach(translation->stored, id, value)
     {
         see_object(&evidence, value);
     }
-    report_losers(&evidence);
+    size_t translated = translation->count;
+    for (size_t i = 0; i < translated; i++) {
+        see_definition(&evidence, i);
+    }
+    for (size_t i = 0; i < translated; i++) {
+        check_clash(&evidence, i);
+    }
+    for (size_t i = translated; i < translation->count; i++) {
+        see_definition(&evidence, i);
+    }
     json_object_foreach(evidence.newest, id, value)
     {
         const struct definition *definition = &translation->definitions[json_integer_value(value)];
@@ -207,7 +351,7 @@ void claims_decide(struct shared_claims *claims, const struct translation *trans
         }
     }
     json_t *all[] = {evidence.stored, evidence.running, evidence.newest, evidence.served,
-                     evidence.rivalled};
+                     evidence.objects};
     for (size_t i = 0; i < ARRAY_LEN(all); i++) {
         json_decref(all[i]);
     }

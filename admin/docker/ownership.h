@@ -16,9 +16,9 @@ struct shared_claims {
     uint64_t due_ms; /* when a timer can change the results, or UINT64_MAX */
 };
 
-/* `claims` is all zero at first. It may add problems to the containers. */
-void claims_decide(struct shared_claims *claims, const struct translation *translation,
-                   uint64_t now);
+/* `claims` is all zero at first. It may add problems to the containers, and definitions that close
+ * the requests of a router whose name another application has. */
+void claims_decide(struct shared_claims *claims, struct translation *translation, uint64_t now);
 void claims_deinit(struct shared_claims *claims);
 
 /* The value of an annotation, or "". */

@@ -11,6 +11,7 @@
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 /* Priorities are doubled, which leaves room for a router's redirect above its other Routes. */
 enum { PRIORITY_MAX = 499999, ROUTES_MAX = 256 };
@@ -59,7 +60,7 @@ static bool is_tcp(const struct router *router)
     return router->service_kind == TCP_SERVICE;
 }
 
-static bool has_tls_labels(const struct section *section)
+bool router_has_tls(const struct section *section)
 {
     const char *key;
     json_t *value;
@@ -76,7 +77,7 @@ static void read_options(struct router *router)
 {
     const struct section *section = router->section;
     const char *tls = section_value(section, "tls"), *key;
-    router->has_tls = has_tls_labels(section);
+    router->has_tls = router_has_tls(section);
     if (tls != NULL && !section_is_true(section, "tls") &&
         !label_is_among(tls, "false False FALSE f F 0")) {
         REPORT(router, CONTAINER_CLOSED, "tls", "expected true or false");
@@ -128,8 +129,10 @@ static void read_rule(struct router *router)
 
 static bool has_access_middleware(const struct router *router)
 {
-    struct middleware_chain chain = {
-        .translation = router->translation, .container = router->container, .name = router->name};
+    struct middleware_chain chain = {.translation = router->translation,
+                                     .container = router->container,
+                                     .name = router->name,
+                                     .is_tls = true};
     json_t *names = section_list(router->section, "middlewares");
     char *label = mem_printf("%s.middlewares", router->prefix);
     middlewares_apply(&chain, names, label);
@@ -246,12 +249,9 @@ static void find_service(struct router *router)
 
 static void add_listener(json_t *listeners, const char *name)
 {
-    for (size_t i = 0; i < json_array_size(listeners); i++) {
-        if (strcmp(text_of(json_array_get(listeners, i)), name) == 0) {
-            return;
-        }
+    if (!docker_list_has(listeners, name)) {
+        json_array_append_new(listeners, json_string(name));
     }
-    json_array_append_new(listeners, json_string(name));
 }
 
 /* Returns a new array, and adds a label for each entry point of that type. */
@@ -363,7 +363,11 @@ static void add_routes(struct router *router, bool is_tls, json_t *listeners, js
     }
     if (chain.backend != NULL && !router->has_auth_backend) {
         router->has_auth_backend = true;
-        json_array_append(router->documents, chain.backend);
+        struct definition *auth = definition_add(router->translation, router->container, "service",
+                                                 text_at(chain.backend, "metadata.name"), label);
+        auth->is_auth = true;
+        auth->endpoint = json_incref(chain.endpoint);
+        json_array_append(auth->documents, chain.backend);
     }
     router->has_failed |= chain.has_failed;
     router->restricts |= chain.restricts;
@@ -375,13 +379,52 @@ static void add_routes(struct router *router, bool is_tls, json_t *listeners, js
     }
 }
 
+static bool shares_a_host(const struct router *router, const struct definition *other)
+{
+    for (size_t i = 0; i < json_array_size(other->documents); i++) {
+        const char *host = text_at(json_array_get(other->documents, i), "spec.host");
+        for (size_t j = 0; j < json_array_size(router->alternatives); j++) {
+            if (strcasecmp(host, text_at(json_array_get(router->alternatives, j), "host")) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static bool has_same_https_listeners(const struct router *router, const struct definition *other)
+{
+    const json_t *listeners = value_at(json_array_get(other->documents, 0), "spec.listeners");
+    for (size_t i = 0; i < router->point_count; i++) {
+        if (router->points[i]->type == ENTRY_POINT_HTTPS &&
+            !docker_list_has(listeners, router->points[i]->listener)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The closed Routes must also win over a router with the same rule. */
+static void close_against_tls_router(struct router *router, const struct definition *rival)
+{
+    REPORT(router, CONTAINER_CLOSED, "entrypoints",
+           "its access rules compete on HTTPS with the router %.64s; set tls=true, or name only "
+           "plaintext entry points",
+           rival->section->name);
+    for (size_t i = 0; i < json_array_size(router->alternatives); i++) {
+        json_t *spec = json_array_get(router->alternatives, i);
+        json_object_set_new(spec, "priority", json_integer(integer_at(spec, "priority") + 1));
+    }
+}
+
 /*
  * Whether a router without `tls` is the plaintext half of a pair. Its Routes must then stay off the
- * HTTPS listeners, where they could take the requests of a router with more access rules.
+ * HTTPS listeners, where they could take the requests of a router with more access rules. A router
+ * with access rules stays off them only if a twin, which has the same rule, protects its requests.
  */
 static bool is_plaintext_half(struct router *router)
 {
-    bool has_plaintext = false, has_https = false, has_partner = false, has_twin = false;
+    bool has_plaintext = false, has_https = false, has_partner = false;
     for (size_t i = 0; i < router->point_count; i++) {
         has_https |= router->points[i]->type == ENTRY_POINT_HTTPS;
         has_plaintext |= router->points[i]->type == ENTRY_POINT_HTTP ||
@@ -390,16 +433,33 @@ static bool is_plaintext_half(struct router *router)
     if (router->section == NULL || router->has_tls || !has_plaintext || !has_https) {
         return false;
     }
-    const struct container_labels *labels = &router->container->labels;
-    for (size_t i = 0; i < labels->count; i++) {
-        const struct section *other = &labels->sections[i];
-        if (other->kind == HTTP_ROUTER && has_tls_labels(other)) {
-            has_partner = true;
-            has_twin |= json_equal(json_object_get(other->values, "rule"),
-                                   json_object_get(router->section->values, "rule"));
+    const struct translation *translation = router->translation;
+    const struct definition *twin = NULL, *rival = NULL;
+    for (size_t i = translation->count;
+         i-- > 0 && translation->definitions[i].container == router->container;) {
+        const struct definition *other = &translation->definitions[i];
+        if (other->section == NULL || other->section->kind != HTTP_ROUTER ||
+            !router_has_tls(other->section)) {
+            continue;
+        }
+        has_partner = true;
+        if (json_equal(json_object_get(other->section->values, "rule"),
+                       json_object_get(router->section->values, "rule"))) {
+            if (other->restricts && has_same_https_listeners(router, other)) {
+                return true;
+            }
+            twin = rival = other;
+        } else if (rival == NULL && other->restricts && shares_a_host(router, other)) {
+            rival = other;
         }
     }
-    if (has_partner && !has_twin) {
+    if (has_partner && (router->restricts || has_access_middleware(router))) {
+        if (rival != NULL) {
+            close_against_tls_router(router, rival);
+        }
+        return false;
+    }
+    if (has_partner && twin == NULL) {
         REPORT(router, CONTAINER_IGNORED, "entrypoints",
                "the router serves no HTTPS, because it lacks tls=true and another router has it");
     }
@@ -513,6 +573,8 @@ bool router_translate(struct translation *translation, struct container *contain
     struct definition *definition =
         definition_add(translation, container, "router", router.name, router.prefix);
     definition->is_router = true;
+    definition->section = section;
+    definition->restricts = router.restricts;
     json_array_extend(definition->documents, router.documents);
     if (router.has_failed || is_empty) {
         definition_close(translation, definition);

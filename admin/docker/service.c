@@ -106,6 +106,17 @@ static const char *read_scheme(const struct translation *translation, const stru
     return SERVER "scheme";
 }
 
+int service_address(const struct translation *translation, const struct container *container,
+                    uint16_t port, char ret_address[ADDR_TEXT_MAX], struct err_info *err)
+{
+    if (docker_is_local(translation->options) && !translation->may_use_local) {
+        return err_set(err, RC_INVALID,
+                       "the cluster has several nodes, so the agent needs --machine-address or "
+                       "--routed-network");
+    }
+    return container_address(container, port, translation->options, ret_address, err);
+}
+
 static const char *read_address(const struct translation *translation,
                                 const struct container *container, const struct section *section,
                                 uint16_t *port, char ret_address[ADDR_TEXT_MAX],
@@ -122,23 +133,16 @@ static const char *read_address(const struct translation *translation,
         (void)err_set(err, RC_INVALID,
                       text != NULL ? "expected a number from 1 to 65535"
                                    : "the container exposes no port, so one must be set");
-    } else if (docker_is_local(translation->options) && !translation->may_use_local) {
-        (void)err_set(err, RC_INVALID,
-                      "the cluster has several nodes, so the agent needs --machine-address or "
-                      "--routed-network");
-    } else if (container_address(container, *port, translation->options, ret_address, err) ==
-               RC_OK) {
+    } else if (service_address(translation, container, *port, ret_address, err) == RC_OK) {
         return NULL;
     }
     return SERVER "port";
 }
 
-static json_t *endpoint_document(const struct translation *translation,
-                                 const struct container *container, const char *backend,
-                                 const char *address)
+json_t *service_endpoint(const struct translation *translation, const struct container *container,
+                         const char *backend, const char *address)
 {
-    bool serves =
-        container->is_ready && container->stopping_until_ms == 0 && !translation->is_engine_down;
+    bool serves = container_can_serve(container) && !translation->is_engine_down;
     char *name = mem_printf("%s/%s", backend, address);
     json_t *document = docker_document(
         translation, "Endpoint", name,
@@ -178,7 +182,7 @@ void service_translate(struct translation *translation, struct container *contai
     struct definition *definition =
         definition_add(translation, container, "service", backend, label);
     if (fault == NULL) {
-        definition->endpoint = endpoint_document(translation, container, backend, address);
+        definition->endpoint = service_endpoint(translation, container, backend, address);
     }
     definition->published_port = container_publishes(container, port) ? port : 0;
     json_array_append_new(definition->documents,

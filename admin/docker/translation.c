@@ -8,9 +8,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/codec/json.h"
 #include "proto/codec/manifest.h"
-#include "proto/fault.h"
 #include "proto/managed.h"
 #include "proto/validate/validate.h"
 
@@ -68,6 +66,14 @@ struct definition *definition_add(struct translation *translation, struct contai
     return definition;
 }
 
+/* Equal labels that contain a name can mean different things in different projects. */
+static bool is_same_middleware(const struct section *a, const struct section *b)
+{
+    return a->kind == HTTP_MIDDLEWARE && json_equal(a->values, b->values) &&
+           section_value(a, "forwardauth.address") == NULL &&
+           section_value(a, "chain.middlewares") == NULL;
+}
+
 const struct section *translation_find(const struct translation *translation,
                                        const struct container *user, enum section_kind kind,
                                        const char *name, const struct container **ret_owner)
@@ -81,7 +87,7 @@ const struct section *translation_find(const struct translation *translation,
                 continue;
             }
             if (found != NULL && strcmp(at->project, (*ret_owner)->project) != 0 &&
-                (kind != HTTP_MIDDLEWARE || !json_equal(found->values, section->values))) {
+                !is_same_middleware(found, section)) {
                 return NULL;
             }
             if (found == NULL || at->created_ms > (*ret_owner)->created_ms) {
@@ -93,81 +99,14 @@ const struct section *translation_find(const struct translation *translation,
     return found;
 }
 
-/* ---- validation and closing ---- */
-
-/* A Route may rely on fields of Policies, which only a node can check. */
-static bool is_valid(const json_t *document, struct err_info *err)
+bool docker_list_has(const json_t *list, const char *text)
 {
-    struct faults faults;
-    faults_init(&faults);
-    const struct kind *kind;
-    bool inherits = false;
-    struct object_message *object =
-        object_from_json_within(document, NULL, &kind, NULL, &inherits, &faults);
-    if (object == NULL) {
-        (void)faults_err(&faults, RC_INVALID, err);
-    } else {
-        message_free(&object->base);
-    }
-    faults_deinit(&faults);
-    return object != NULL;
-}
-
-/* Copies the first `count` fields that select requests. */
-static json_t *closed_spec(const json_t *open, size_t count)
-{
-    static const char *const selectors[] = {"host", "aliases",  "listeners", "priority",
-                                            "path", "pathType", "pathForm",  "match"};
-    json_t *spec = json_pack("{s:{s:i}}", "respond", "status", 503);
-    for (size_t i = 0; i < MIN(count, ARRAY_LEN(selectors)); i++) {
-        json_object_set(spec, selectors[i], json_object_get(open, selectors[i]));
-    }
-    if (value_at(open, "tls") != NULL) {
-        json_object_set_new(spec, "tls", json_pack("{s:s}", "termination", "Edge"));
-        if (!text_at_is(open, "tls.insecure", "")) {
-            json_object_set_new(value_at(spec, "tls"), "insecure", json_string("Allow"));
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        if (strcmp(text_of(json_array_get(list, i)), text) == 0) {
+            return true;
         }
     }
-    return spec;
-}
-
-/* If the conditions are invalid too, the Route refuses more requests. NULL: it has no valid host.
- */
-static json_t *closed_route(const struct translation *translation, const json_t *document)
-{
-    static const size_t kept[] = {8, 6, 4, 1};
-    const json_t *open = value_at(document, "spec");
-    for (size_t i = 0; i < ARRAY_LEN(kept) && !text_at_is(open, "host", ""); i++) {
-        struct err_info err;
-        json_t *route = docker_document(translation, "Route", text_at(document, "metadata.name"),
-                                        closed_spec(open, kept[i]));
-        if (is_valid(route, &err) && !host_is_catch_all(text_at(open, "host"))) {
-            return route;
-        }
-        json_decref(route);
-    }
-    return NULL;
-}
-
-void definition_close(const struct translation *translation, struct definition *definition)
-{
-    json_t *closed = json_array();
-    for (size_t i = 0; i < json_array_size(definition->documents); i++) {
-        const json_t *document = json_array_get(definition->documents, i);
-        if (text_at_is(document, "kind", "Route")) {
-            json_array_append_new(closed, closed_route(translation, document));
-        }
-    }
-    if (json_array_size(closed) == 0) {
-        const char *name = strchr(definition->id, '/') + 1;
-        json_t *spec = closed_spec(NULL, 0);
-        json_object_set_new(
-            spec, "host",
-            json_sprintf("%s.%s" UNSERVED_DOMAIN, name, translation->options->namespace_));
-        json_array_append_new(closed, docker_document(translation, "Route", name, spec));
-    }
-    json_decref(definition->documents);
-    definition->documents = closed;
+    return false;
 }
 
 static void validate(const struct translation *translation, struct definition *definition)
@@ -175,7 +114,7 @@ static void validate(const struct translation *translation, struct definition *d
     for (size_t i = 0; i < json_array_size(definition->documents); i++) {
         json_t *document = json_array_get(definition->documents, i);
         struct err_info err;
-        if (is_valid(document, &err)) {
+        if (docker_document_is_valid(document, &err)) {
             continue;
         }
         if (definition->is_router) {
@@ -247,8 +186,12 @@ static bool translate_traefik(struct translation *translation, struct container 
 {
     const struct container_labels *labels = &container->labels;
     bool is_complete = true;
-    for (size_t i = 0; i < labels->count; i++) {
-        const struct section *section = &labels->sections[i];
+    /* The HTTP routers without TLS come last, because they depend on those with it. */
+    for (size_t i = 0; i < 2 * labels->count; i++) {
+        const struct section *section = &labels->sections[i % labels->count];
+        if ((section->kind == HTTP_ROUTER && !router_has_tls(section)) != (i >= labels->count)) {
+            continue;
+        }
         if (section->kind == HTTP_SERVICE || section->kind == TCP_SERVICE) {
             service_translate(translation, container, section->kind, section->name, section, 0);
         } else if (section->kind != HTTP_MIDDLEWARE) {
@@ -313,7 +256,8 @@ static void stamp(struct translation *translation, struct container *container,
     char created[TIME_TEXT_MAX], name[DOCKER_NAME_SIZE], application[DOCKER_ID_SIZE];
     bool has_endpoints = false;
     for (size_t i = first_definition; i < translation->count; i++) {
-        has_endpoints |= translation->definitions[i].endpoint != NULL;
+        has_endpoints |=
+            translation->definitions[i].endpoint != NULL && !translation->definitions[i].is_auth;
     }
     char *rank = mem_printf("%s%s %s/%s", has_endpoints ? "" : RANK_WITHOUT_ENDPOINTS,
                             time_format_wall(container->created_ms, created),
@@ -334,6 +278,19 @@ static void stamp(struct translation *translation, struct container *container,
     }
     buf_deinit(&ids);
     mem_free(rank);
+}
+
+void definition_announce(const struct translation *translation, const struct definition *definition)
+{
+    for (size_t i = 0; i < translation->count; i++) {
+        const struct definition *other = &translation->definitions[i];
+        if (other->container == definition->container && other->endpoint != NULL) {
+            json_t *annotations = value_at(other->endpoint, "metadata.annotations");
+            const char *ids = text_of(json_object_get(annotations, DEFINES_ANNOTATION));
+            json_object_set_new(annotations, DEFINES_ANNOTATION,
+                                json_sprintf("%s %s", ids, definition->id));
+        }
+    }
 }
 
 /* The router with the access rule may be on another container than this one. */

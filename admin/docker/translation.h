@@ -23,7 +23,7 @@
 /* A definition that can serve nothing keeps one Route in this domain, which records its rank. */
 #define UNSERVED_DOMAIN ".closed.invalid"
 
-enum { DOCKER_ID_SIZE = 200 };
+enum { DOCKER_ID_SIZE = 200, DOCKER_PRIORITY_MAX = 1000000 };
 
 /* A rank is "TIME AGENT/CONTAINER", and ranks compare as strings. This prefix makes a container
  * without Endpoints rank below all that have some. */
@@ -39,10 +39,13 @@ struct definition {
     char *label;             /* that problems name */
     struct container *container;
     json_t *documents;
-    json_t *endpoint; /* of a service: the container's Endpoint, or NULL */
+    json_t *endpoint; /* of a service: its Endpoint on this machine, or NULL */
     char *rank;
     char *application;
+    const struct section *section; /* of a router of Traefik, or NULL */
     bool is_router;
+    bool restricts; /* it is a router of Traefik with an access rule */
+    bool is_auth;   /* it is the service of a forwardauth, whose Endpoint is another container */
     bool has_derived_priority; /* it is a native route whose label sets none */
     uint16_t published_port;   /* of a service, if other machines can connect to it directly */
 };
@@ -82,8 +85,12 @@ json_t *docker_document(const struct translation *translation, const char *kind,
 struct definition *definition_add(struct translation *translation, struct container *container,
                                   const char *type, const char *name, const char *label);
 
-/* Replaces a router's objects by Routes that refuse the same requests with 503. */
-void definition_close(const struct translation *translation, struct definition *definition);
+/* Whether an array has this string. */
+bool docker_list_has(const json_t *list, const char *text);
+
+/* Adds the id of a definition to DEFINES_ANNOTATION of its container's Endpoints. */
+void definition_announce(const struct translation *translation,
+                         const struct definition *definition);
 
 /* The section of that name in the newest container that has one, preferably of the project of
  * `user`. *ret_owner is that container. Returns NULL if there is none, or if projects disagree. */
@@ -94,7 +101,32 @@ const struct section *translation_find(const struct translation *translation,
 /* Whether the document is a Route that may refuse clients, by itself or through a middleware. */
 bool route_restricts_access(const json_t *route);
 
+/* ---- closing.c ---- */
+
+bool docker_document_is_valid(const json_t *document, struct err_info *err);
+
+/* Returns a new set with the canonical form of the host and the aliases. It omits those that are
+ * invalid or match every name. */
+json_t *docker_route_hosts(const json_t *spec);
+
+/* Appends Routes that refuse at least the requests of the spec `open`, which may be invalid. There
+ * is one for each 100 valid hosts. */
+void closed_routes_add(const struct translation *translation, json_t *routes, const char *name,
+                       const json_t *open);
+
+/* Replaces a router's objects by Routes that refuse the same requests with 503. */
+void definition_close(const struct translation *translation, struct definition *definition);
+
 /* ---- service.c ---- */
+
+/* The address at which the nodes reach a port of the container. */
+MUST_CHECK int service_address(const struct translation *translation,
+                               const struct container *container, uint16_t port,
+                               char ret_address[ADDR_TEXT_MAX], struct err_info *err);
+
+/* Returns a new document, which is disabled unless the container can serve. */
+json_t *service_endpoint(const struct translation *translation, const struct container *container,
+                         const char *backend, const char *address);
 
 /* Adds a Backend and the container's Endpoint. `section` may be NULL, and `port` 0. */
 void service_translate(struct translation *translation, struct container *container,
@@ -118,7 +150,8 @@ struct middleware_chain {
     bool is_tls;
     json_t *spec;                   /* fields of the Route */
     json_t *labels;                 /* of the Route */
-    json_t *backend;                /* the document for forward authentication, or NULL */
+    json_t *backend, *endpoint;     /* the documents for forward authentication, or NULL */
+    const struct container *owner;  /* of the label that is being applied */
     json_t *inherited;              /* for each field, how many Policies supply it */
     json_t *stripped;               /* prefixes that are removed from the path, or NULL */
     const char *added;              /* the prefix that is added to the path, or NULL */
@@ -170,6 +203,8 @@ const char *headers_translate(const struct section *section, json_t *spec);
 void headers_add_edit(json_t *spec, const char *direction, const char *name, const char *value);
 
 /* ---- router.c ---- */
+
+bool router_has_tls(const struct section *section);
 
 /*
  * `section` is NULL for the default router. Returns false if the router restricts requests that no

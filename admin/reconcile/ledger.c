@@ -122,8 +122,7 @@ static uint64_t digest_object(const struct kind *kind, const json_t *object)
     return hash_mix64(sum) | 1;
 }
 
-/* A node shows the normalized form of a document, such as "1m" for "60s". */
-static json_t *as_shown(const struct kind *kind, json_t *document)
+json_t *ledger_as_shown(const struct kind *kind, json_t *document)
 {
     struct faults faults;
     faults_init(&faults);
@@ -360,7 +359,7 @@ static void set_document(struct ledger *ledger, struct entry *entry, const json_
         entry->order = route_order_of(spec);
         entry->was_desired = true;
         entry->tenure = (uint8_t)tenure_of(annotations);
-        json_t *shown = as_shown(entry->kind, document);
+        json_t *shown = ledger_as_shown(entry->kind, document);
         set_wanted(ledger, entry, shown);
         json_decref(shown);
     }

@@ -178,6 +178,8 @@ void ledger_deinit(struct ledger *ledger);
 
 bool ledger_manages(const struct ledger *ledger, const struct kind *kind);
 bool entry_is_route(const struct entry *entry);
+/* Returns the normalized form that a node shows, such as "1m" for "60s", as a new value. */
+json_t *ledger_as_shown(const struct kind *kind, json_t *document);
 uint64_t ledger_digest(json_t *value);
 /* skipped has names of members, each after a dot, with spaces between them. */
 uint64_t ledger_digest_without(json_t *value, const char *skipped);

@@ -15,6 +15,7 @@ from support.size import sized
 from support.wait import until
 
 ANN = {"Authorization": "Basic " + base64.b64encode(b"ann:secret").decode()}
+DENY = middleware("deny", "ipallowlist", sourcerange="192.0.2.0/24")
 
 
 def closed(fleet, container, says):
@@ -75,6 +76,26 @@ def test_passwords_and_forward_authentication(fleet):
     await_problem(fleet.node, "ContainerExposed", f"{fleet.namespace}/m1/web-1", "port 80 is published")
 
 
+def test_forward_authentication_asks_only_the_project_of_the_middleware(fleet):
+    engine, origin, stranger = fleet.machine(), fleet.origin("web"), fleet.origin("stranger")
+
+    def run(name, port, project, service=None, labels=(), **router):
+        return engine.run(name, traefik(name, f"Host(`{name}.{fleet.host}`)", **router) | dict(labels), port, project,
+                          service)
+
+    gate = run("idp-gate", fleet.origin("judge", status=lambda path: 401).port, "idp", "gate",
+               middleware("corp", "chain", middlewares="ask") | middleware("ask", "forwardauth", address="http://gate"))
+    run("own", origin.port, "idp", labels=middleware("ask", "forwardauth", address="http://gate"), middlewares="ask")
+    run("gate", stranger.port, "shop", labels=middleware("ask", "headers", framedeny="true"))
+    run("guest", origin.port, "shop", middlewares="corp@docker")
+    for name in ("guest", "own"):
+        assert fleet.await_status(401, host=f"{name}.{fleet.host}").text == "judge\n"
+    engine.remove(gate)
+    closed(fleet, "own", "no container with traefik.enable has the name gate")
+    fleet.await_status(503, host=f"own.{fleet.host}")
+    assert stranger.count == origin.count == 0
+
+
 def test_what_is_not_understood_closes_the_route(fleet):
     """Each case protects /admin of a host whose other paths are open."""
     router = "traefik.http.routers.NAME"
@@ -129,6 +150,18 @@ def test_a_middleware_of_another_provider_is_a_policy(fleet):
                | middleware("all", "ipallowlist", sourcerange="0.0.0.0/0"), origin.port)
     closed(fleet, "two-1", "two middlewares set allowFrom")
     fleet.await_status(503, host=f"two.{fleet.host}")
+    lan = engine.run("lan-1", traefik("lan", "Host(`lan.invalid`)")
+                     | middleware("lan", "ipallowlist", sourcerange="192.0.2.0/24"), origin.port)
+    for name in ("office", "lan"):
+        engine.run(name, traefik(f"to-{name}", f"Host(`{name}.{fleet.host}`)", middlewares=name), origin.port)
+        fleet.await_status(403, host=f"{name}.{fleet.host}")
+    engine.run("unrelated", {"traefik.enable": "true"} | middleware("office", "headers", framedeny="true")
+               | middleware("lan", "headers", framedeny="true"), origin.port, project="other")
+    engine.remove(lan)
+    closed(fleet, "office", "both a Policy and the container unrelated define office")
+    closed(fleet, "lan", "the project no longer defines the middleware lan")
+    for name in ("office", "lan"):
+        fleet.await_status(503, host=f"{name}.{fleet.host}")
     assert origin.count == 0
 
 
@@ -169,6 +202,20 @@ def test_tls_tcp_and_a_redirecting_entry_point(make_fleet, make_cluster):
     await_problem(node, "ContainerLabelIgnored", f"{fleet.namespace}/m1/web-1", "traefik.port")
     assert fleet.objects("routes")["shop.acme.tls"]["spec"]["tls"]["acme"]
     assert not problems(node, "ContainerExposed") and not problems(node, "ContainerClosed")
+    # A router without tls has an access rule, beside a TLS router that is wider, has other rules, or is its twin.
+    origin, admin = fleet.origin("app"), "Host(`HOST`) && PathPrefix(`/admin`)"
+    cases = {"wider": ("Host(`HOST`)", "", 403), "rival": ("Host(`HOST`)", "login", 503), "twin": (admin, "", 503),
+             "pair": (admin, "login", 401)}
+    for name, (rule, middlewares, _) in cases.items():
+        labels = (traefik(f"{name}-1", rule, "websecure", tls="true", middlewares=middlewares)
+                  | traefik(f"{name}-2", admin, "web,websecure", middlewares="deny") | DENY
+                  | middleware("login", "basicauth", users="ann:{PLAIN}secret"))
+        engine.run(name, {key: value.replace("HOST", f"{name}.{fleet.host}") for key, value in labels.items()},
+                   origin.port)
+    for name, (_, _, status) in cases.items():
+        until(lambda name=name, status=status: https(node, f"{name}.{fleet.host}", "/admin").status == status, name)
+    closed(fleet, "rival", "compete on HTTPS with the router rival-1")
+    assert origin.count == 0 and https(node, f"wider.{fleet.host}").status == 200
 
 
 def test_the_plaintext_router_of_a_pair_stays_off_https(fleet):
@@ -245,29 +292,31 @@ def test_wrong_options(arguments, says, tmp_path):
 
 def test_no_access_rule_is_lost_to_a_wider_router(fleet):
     engine, origin = fleet.machine(), fleet.origin("web")
-    deny = middleware("deny", "ipallowlist", sourcerange="192.0.2.0/24")
 
     def run(name, labels):
         engine.run(name, traefik(name, f"Host(`{name}.{fleet.host}`)") | labels, origin.port)
 
-    run("case", {"traefik.http.routers.CASE.middlewares": "deny", **deny})
+    run("case", {"traefik.http.routers.CASE.middlewares": "deny", **DENY})
     run("lost", traefik("admin", f"Host(`lost.{fleet.host}`) && PathPrefix(`/admin`)", "wbe", middlewares="deny")
-        | traefik("harmless", f"Host(`lost.{fleet.host}`) && PathPrefix(`/other`)", "wbe") | deny)
+        | traefik("harmless", f"Host(`lost.{fleet.host}`) && PathPrefix(`/other`)", "wbe") | DENY)
     run("native", {"skein.route": f"{{host: native.{fleet.host}, path: /admin, allowFrom: [192.0.2.0/24]}}"})
     run("long", {"skein.route": f"{{host: long.{fleet.host}, path: /admin, allowFrom: [192.0.2.0/24]}}"}
         | traefik("long", f"Host(`long.{fleet.host}`) || Host(`www.long.{fleet.host}`)"))
     engine.run("alias", {"skein.route": f"{{host: alias.{fleet.host}, aliases: [{'w' * 60}.alias.{fleet.host}]}}"},
                origin.port)
     engine.run("guard", traefik("guard", f"Host(`alias.{fleet.host}`) && PathPrefix(`/admin`)", middlewares="deny")
-               | deny, origin.port)
+               | DENY, origin.port)
+    run("typo", {"skein.route": f"{{host: 'bad host', aliases: [typo.{fleet.host}, TYPO.{fleet.host}, '!'], "
+                                "listeners: [http, http], priority: 2000000, path: /admin, allowFrom: [192.0.2.0/24]}"})
     engine.run("plain", {"skein.route": f"{{host: plain.{fleet.host}}}"}, origin.port)
     for name in ("alias", "plain"):
         fleet.await_status(200, "/other", f"{name}.{fleet.host}")
     apply(fleet.nodes, route("by-hand", f"plain.{fleet.host}", "shop.plain.route", namespace=fleet.namespace,
                              path="/admin", allowFrom=["192.0.2.0/24"]))
-    for name, status in (("case", 403), ("lost", 503), ("native", 403), ("long", 403), ("alias", 403), ("plain", 403)):
+    for name, status in (("case", 403), ("lost", 503), ("native", 403), ("long", 403), ("alias", 403), ("plain", 403),
+                         ("typo", 503)):
         fleet.await_status(status, "/admin", f"{name}.{fleet.host}")
-    for name in ("lost", "native", "long"):
+    for name in ("lost", "native", "long", "typo"):
         fleet.await_status(200, "/other", f"{name}.{fleet.host}")
 
 

@@ -3,6 +3,8 @@
 import concurrent.futures
 import os
 
+import pytest
+
 from support.client import Load
 from support.docker_agent import Engine, middleware, traefik
 from support.mounts import own_mounts
@@ -85,6 +87,40 @@ def test_the_newest_container_wins_and_the_agents_do_not_fight(fleet):
     fleet.agents[1].start()
     two.remove(new)
     fleet.await_status(200, host=f"old.{fleet.host}")
+
+
+@pytest.mark.parametrize("machines", [1, 2])
+def test_a_clash_of_router_names_removes_no_access_rule(fleet, machines):
+    one, origin = fleet.machine(), fleet.origin("web")
+
+    def run(engine, name):
+        host = f"Host(`{name}.{fleet.host}`)"
+        return engine.run(name, traefik(name, host)
+                          | traefik("admin", f"{host} && PathPrefix(`/admin`)", middlewares="login")
+                          | middleware("login", "basicauth", users="ann:{PLAIN}secret"), origin.port, project="")
+
+    first = run(one, "first")
+    until(lambda: all(node.get(f"first.{fleet.host}", "/admin").status == 401 for node in fleet.nodes), "all serve it")
+    run(one if machines == 1 else fleet.machine(), "second")
+    fleet.await_status(503, "/admin", f"second.{fleet.host}")
+    await_problem(fleet.node, "ContainerClosed", f"{fleet.namespace}/m{machines}/second", "m1/first defines this name")
+    assert fleet.node.get(f"first.{fleet.host}", "/admin").status == 401 and origin.count == 0
+    fleet.await_status(200, "/", f"second.{fleet.host}")
+    one.remove(first)
+    fleet.await_status(401, "/admin", f"second.{fleet.host}")
+
+
+def test_forward_authentication_moves_to_another_machine_when_an_engine_goes_down(fleet):
+    engines = [fleet.machine(), fleet.machine()]
+    for engine, name in zip(engines, ("one", "two")):
+        judge = fleet.origin(name, status=lambda path: 401)
+        engine.run("auth-1", traefik("auth", f"Host(`auth.{fleet.host}`)"), judge.port)
+        engine.run("web-1", traefik("web", f"Host(`{fleet.host}`)", middlewares="sso")
+                   | middleware("sso", "forwardauth", address="http://auth"), fleet.origin("web").port)
+    until(lambda: fleet.node.get(fleet.host).text == "two\n", "the second machine's container decides")
+    engines[1].is_down = True
+    engines[1].end_streams()
+    until(lambda: all(fleet.node.get(fleet.host).text == "one\n" for _ in range(10)), "only the first one's decides")
 
 
 def test_a_renamed_router_replaces_the_old_one_without_lingering(fleet):
