@@ -87,7 +87,7 @@ static void on_observed(void *arg, json_t *object, bool exists)
     struct docker_agent *self = arg;
     char *id = mem_printf("%s/%s", text_at(object, "kind"), text_at(object, "metadata.name"));
     if (strcmp(label_of(object, OWNER_LABEL), DOCKER_OWNER) == 0 ||
-        text_at_is(object, "kind", "Policy") ||
+        text_at_is(object, "kind", "Policy") || text_at_is(object, "kind", "Route") ||
         json_object_get(self->translation.stored, id) != NULL) {
         json_object_del(object, "status");
         json_object_del(self->translation.stored, id);

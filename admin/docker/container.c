@@ -38,6 +38,7 @@ static json_t *extract_state(const json_t *inspected)
         {"stopSignal", "Config.StopSignal"},
         {"stopTimeout", "Config.StopTimeout"},
         {"mode", "HostConfig.NetworkMode"},
+        {"bindings", "HostConfig.PortBindings"},
         {"networkOwner", "NetworkOwner"}, /* which engine.c adds */
         {"ports", "NetworkSettings.Ports"},
         {"networks", "NetworkSettings.Networks"},
@@ -221,6 +222,21 @@ static bool find_published(const struct container *container, uint16_t port,
     return found;
 }
 
+/* Whether the container has asked for exactly this host port, instead of any or one of a range. */
+static bool is_fixed_port(const struct container *container, uint16_t port, uint16_t published)
+{
+    char key[sizeof("65535/tcp")];
+    (void)snprintf(key, sizeof(key), "%u/tcp", port);
+    const json_t *bindings = json_object_get(value_at(container->state, "bindings"), key);
+    for (size_t i = 0; i < json_array_size(bindings); i++) {
+        const char *text = text_at(json_array_get(bindings, i), "HostPort");
+        if (decimal_parse(text, strlen(text), UINT16_MAX) == published) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool is_reachable(const struct docker_options *options, const char *network)
 {
     for (size_t i = 0; i < options->routed_network_count; i++) {
@@ -233,7 +249,7 @@ static bool is_reachable(const struct docker_options *options, const char *netwo
 
 /* Returns how many networks the nodes could use. With one, *ret_address is the address there. */
 static size_t find_network(const struct container *container, const struct docker_options *options,
-                           struct addr *ret_address)
+                           struct addr *ret_address, bool *ret_is_fixed)
 {
     json_t *networks = value_at(container->state, "networks"), *network;
     const char *chosen = container->labels.network, *name;
@@ -248,6 +264,10 @@ static size_t find_network(const struct container *container, const struct docke
             (parse_ip(text_at(network, "IPAddress"), &address) ||
              parse_ip(text_at(network, "GlobalIPv6Address"), &address))) {
             *ret_address = address;
+            const char *wanted =
+                text_at(network, address.sa.sa_family == AF_INET ? "IPAMConfig.IPv4Address"
+                                                                 : "IPAMConfig.IPv6Address");
+            *ret_is_fixed = wanted[0] != '\0';
             count++;
         }
     }
@@ -255,7 +275,7 @@ static size_t find_network(const struct container *container, const struct docke
 }
 
 int container_address(const struct container *container, uint16_t port,
-                      const struct docker_options *options, char ret_address[ADDR_TEXT_MAX],
+                      const struct docker_options *options, struct container_address *ret_address,
                       struct err_info *err)
 {
     struct addr address, loopback;
@@ -263,14 +283,20 @@ int container_address(const struct container *container, uint16_t port,
     if (docker_is_local(options) && parse_ip("127.0.0.1", &loopback)) {
         machine = &loopback;
     }
-    size_t networks = find_network(container, options, &address);
+    bool is_fixed = false;
+    size_t networks = find_network(container, options, &address, &is_fixed);
     if (text_at_is(container->state, "mode", "host") && machine != NULL) {
         address = *machine;
         networks = 1;
+        is_fixed = true;
     }
     if (networks == 1) {
         addr_set_port(&address, port);
-    } else if (!find_published(container, port, machine, &address)) {
+        ret_address->choice = is_fixed ? ENGINE_CHOSE_NOTHING : ENGINE_CHOSE_IP;
+    } else if (find_published(container, port, machine, &address)) {
+        is_fixed = is_fixed_port(container, port, addr_port(&address));
+        ret_address->choice = is_fixed ? ENGINE_CHOSE_NOTHING : ENGINE_CHOSE_PORT;
+    } else {
         if (networks > 1) {
             return err_set(err, RC_INVALID,
                            "the container has %zu networks; set traefik.docker.network to the full "
@@ -286,6 +312,6 @@ int container_address(const struct container *container, uint16_t port,
                        "the nodes cannot reach port %u; publish it, as with ports: [\"%u\"]", port,
                        port);
     }
-    (void)addr_format(&address, ret_address);
+    (void)addr_format(&address, ret_address->text);
     return RC_OK;
 }

@@ -82,6 +82,7 @@ struct container {
     struct container_labels labels;
     uint64_t created_ms;
     bool is_ready;               /* it runs, and passes its health check if it has one */
+    bool is_unreadable;          /* the engine lists it, but cannot inspect it */
     uint64_t stopping_until_ms;  /* it has received its stop signal; 0: it has not */
     json_t *project_middlewares; /* the set of those that it has ever found in its own project */
     json_t *problems[CONTAINER_PROBLEMS]; /* sets of sentences, from the last translation */
@@ -93,7 +94,7 @@ void container_free(struct container *container); /* accepts NULL */
 
 static inline bool container_can_serve(const struct container *container)
 {
-    return container->is_ready && container->stopping_until_ms == 0;
+    return container->is_ready && !container->is_unreadable && container->stopping_until_ms == 0;
 }
 
 /* Records "LABEL: TEXT". Bytes other than printable ASCII become question marks. */
@@ -109,9 +110,17 @@ uint16_t container_default_port(const struct container *container);
 /* Whether other machines can connect to the port without passing through Skein. */
 bool container_publishes(const struct container *container, uint16_t port);
 
+/* What the engine may give to another container after a restart. */
+enum engine_choice { ENGINE_CHOSE_NOTHING, ENGINE_CHOSE_PORT, ENGINE_CHOSE_IP };
+
+struct container_address {
+    char text[ADDR_TEXT_MAX];
+    enum engine_choice choice;
+};
+
 /* Finds the address at which nodes reach a port. The error says what the operator must change. */
 MUST_CHECK int container_address(const struct container *container, uint16_t port,
                                  const struct docker_options *options,
-                                 char ret_address[ADDR_TEXT_MAX], struct err_info *err);
+                                 struct container_address *ret_address, struct err_info *err);
 
 #endif

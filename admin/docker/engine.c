@@ -7,6 +7,7 @@
 #include "node/base/ascii.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -81,20 +82,76 @@ bool engine_read_version(struct docker_engine *engine, const json_t *response)
     return true;
 }
 
-/* A container that the list lacks is inspected too, so only its own response removes it. */
+/* A container that was never inspected gets the labels of the list, so that its access rules keep
+ * their requests from other containers. It has no address. */
+static void set_unreadable(struct docker_engine *engine, const json_t *item)
+{
+    const char *id = text_at(item, "Id");
+    if (find_container(engine, id) == NULL) {
+        char created[TIME_TEXT_MAX];
+        uint64_t seconds = (uint64_t)MIN(MAX(integer_at(item, "Created"), 0), UINT32_MAX);
+        json_t *described =
+            json_pack("{s:s,s:s,s:s,s:{s:s},s:{s:O*}}", "Id", id, "Name",
+                      text_of(json_array_get(value_at(item, "Names"), 0)), "Created",
+                      time_format_wall(seconds * 1000, created), "State", "Status", "running",
+                      "Config", "Labels", value_at(item, "Labels"));
+        (void)engine_read_container(engine, id, described);
+        json_decref(described);
+    }
+    struct container *container = find_container(engine, id);
+    if (container != NULL && !container->is_unreadable) {
+        container->is_unreadable = engine->has_changed = true;
+    }
+}
+
+void engine_fail_container(struct docker_engine *engine, const char *id)
+{
+    if (json_object_get(engine->unreadable, id) == NULL) {
+        mem_free(engine->suspect);
+        engine->suspect = mem_strdup(id);
+    }
+}
+
+static bool has_failed(const struct docker_engine *engine, const char *id)
+{
+    return json_object_get(engine->unreadable, id) != NULL ||
+           (engine->suspect != NULL && strcmp(engine->suspect, id) == 0);
+}
+
+/* A container that the list lacks is inspected too, so only its own response removes it, unless it
+ * cannot be inspected. */
 bool engine_read_list(struct docker_engine *engine, const json_t *response)
 {
+    if (!json_is_array(response)) {
+        return false;
+    }
+    json_t *unreadable = json_object();
     for (size_t i = 0; i < json_array_size(response); i++) {
         const json_t *item = json_array_get(response, i);
-        if (labels_opt_in(value_at(item, "Labels")) &&
-            !enqueue(&engine->listed, text_at(item, "Id"))) {
+        const char *id = text_at(item, "Id");
+        if (!labels_opt_in(value_at(item, "Labels"))) {
+            continue;
+        }
+        if (!enqueue(&engine->listed, id)) {
+            json_decref(unreadable);
             return false;
         }
+        if (has_failed(engine, id)) {
+            set_unreadable(engine, item);
+            json_object_set_new(unreadable, id, json_true());
+        }
     }
-    for (const struct container *at = engine->containers; at != NULL; at = at->hh.next) {
-        (void)enqueue(&engine->listed, at->id);
+    for (struct container *at = engine->containers, *next; at != NULL; at = next) {
+        next = at->hh.next;
+        if (has_failed(engine, at->id) && json_object_get(unreadable, at->id) == NULL) {
+            remove_container(engine, at);
+        } else {
+            (void)enqueue(&engine->listed, at->id);
+        }
     }
-    return json_is_array(response);
+    value_replace(&engine->unreadable, unreadable);
+    MEM_FREE(engine->suspect);
+    return true;
 }
 
 bool engine_read_container(struct docker_engine *engine, const char *id, const json_t *response)
@@ -103,9 +160,10 @@ bool engine_read_container(struct docker_engine *engine, const char *id, const j
         (!text_at_is(response, "Id", id) || text_at_is(response, "State.Status", ""))) {
         return false;
     }
+    json_object_del(engine->unreadable, id);
     struct container *old = find_container(engine, id), *container = container_new(response);
     if (old != NULL && container != NULL) {
-        if (json_equal(old->state, container->state)) {
+        if (!old->is_unreadable && json_equal(old->state, container->state)) {
             container_free(container);
             return true;
         }
@@ -153,6 +211,7 @@ static void end_session(struct docker_engine *engine)
     transfer_end(&engine->events);
     transfer_end(&engine->request);
     MEM_FREE(engine->inspected);
+    MEM_FREE(engine->suspect);
     value_replace(&engine->joined, NULL);
     value_replace(&engine->hinted, NULL);
     value_replace(&engine->listed, NULL);
@@ -223,8 +282,7 @@ static void on_failure(struct docker_engine *engine, uint64_t now)
     engine->is_in_doubt = false;
 }
 
-/* The id or name of the container whose network this one has joined, if it is safe in a URL. */
-static const char *network_owner(const json_t *inspected)
+const char *engine_network_owner(const json_t *inspected)
 {
     const char *mode = text_at(inspected, "HostConfig.NetworkMode");
     if (!label_is_among(mode, "container:*")) {
@@ -240,15 +298,15 @@ static const char *network_owner(const json_t *inspected)
     return name[0] != '\0' ? name : NULL;
 }
 
-/* `owner` is NULL if it is gone. */
-static bool read_joined(struct docker_engine *engine, const json_t *owner)
+bool engine_read_joined(struct docker_engine *engine, const char *id, json_t *response,
+                        const json_t *owner)
 {
     if (text_at_is(owner, "State.Status", "running")) {
-        json_object_set(engine->joined, "NetworkSettings", value_at(owner, "NetworkSettings"));
-        json_object_set(engine->joined, "HostConfig", value_at(owner, "HostConfig"));
+        json_object_set(response, "NetworkSettings", value_at(owner, "NetworkSettings"));
+        json_object_set(response, "HostConfig", value_at(owner, "HostConfig"));
     }
-    json_object_set(engine->joined, "NetworkOwner", value_at(owner, "Id"));
-    return engine_read_container(engine, engine->inspected, engine->joined);
+    json_object_set(response, "NetworkOwner", value_at(owner, "Id"));
+    return engine_read_container(engine, id, response);
 }
 
 static void on_response(struct docker_engine *engine, uint64_t now)
@@ -264,21 +322,24 @@ static void on_response(struct docker_engine *engine, uint64_t now)
             engine->stops_containers =
                 !engine->is_podman && !json_is_true(value_at(response, "LiveRestoreEnabled"));
         }
-    } else if (engine->requested == ENGINE_INSPECT && network_owner(response) != NULL) {
+    } else if (engine->requested == ENGINE_INSPECT && engine_network_owner(response) != NULL) {
         engine->joined = response;
         engine->requested = ENGINE_NETWORK;
         transfer_start(request, engine->remote, "GET", NULL, REQUEST_MS,
-                       "/v1.%u/containers/%s/json", engine->version, network_owner(response));
+                       "/v1.%u/containers/%s/json", engine->version,
+                       engine_network_owner(response));
         return;
     } else if (engine->requested == ENGINE_LIST) {
         is_valid = engine->has_listed = engine_read_list(engine, response);
     } else if (response != NULL || request->status == 404) {
         is_valid = engine->requested == ENGINE_NETWORK
-                       ? read_joined(engine, response)
+                       ? engine_read_joined(engine, engine->inspected, engine->joined, response)
                        : engine_read_container(engine, engine->inspected, response);
     }
     json_decref(response);
-    if (!is_valid) {
+    if (!is_valid && engine->inspected != NULL && request->result != CURLE_COULDNT_CONNECT) {
+        engine_fail_container(engine, engine->inspected);
+    } else if (!is_valid) {
         on_failure(engine, now);
         return;
     }
@@ -297,10 +358,22 @@ static void on_response(struct docker_engine *engine, uint64_t now)
     engine->requested = ENGINE_IDLE;
 }
 
+static void request_list(struct docker_engine *engine, uint64_t now)
+{
+    engine->requested = ENGINE_LIST;
+    engine->due_ms = now + LIST_MS;
+    transfer_start(&engine->request, engine->remote, "GET", NULL, REQUEST_MS,
+                   "/v1.%u/containers/json", engine->version);
+}
+
 static void send_request(struct docker_engine *engine, uint64_t now)
 {
     struct transfer *request = &engine->request;
     json_t *queue = json_object_size(engine->hinted) > 0 ? engine->hinted : engine->listed;
+    if (engine->suspect != NULL) {
+        request_list(engine, now);
+        return;
+    }
     if (json_object_size(queue) > 0) {
         if (queue ==
             engine->listed) { /* the pause between lists begins after their last container */
@@ -309,7 +382,9 @@ static void send_request(struct docker_engine *engine, uint64_t now)
         engine->inspected = mem_strdup(json_object_iter_key(json_object_iter(queue)));
         json_object_del(queue, engine->inspected);
         engine->requested = ENGINE_INSPECT;
-        transfer_start(request, engine->remote, "GET", NULL, REQUEST_MS,
+        /* A container that hangs must not delay the others after each list. */
+        bool is_retry = queue == engine->listed && has_failed(engine, engine->inspected);
+        transfer_start(request, engine->remote, "GET", NULL, is_retry ? DOUBT_MS : REQUEST_MS,
                        "/v1.%u/containers/%s/json", engine->version, engine->inspected);
         return;
     }
@@ -327,10 +402,7 @@ static void send_request(struct docker_engine *engine, uint64_t now)
         /* An engine that is stopping its containers still serves the connections that it has. */
         (void)curl_easy_setopt(request->easy, CURLOPT_FRESH_CONNECT, 1L);
     } else if (now >= engine->due_ms) {
-        engine->requested = ENGINE_LIST;
-        engine->due_ms = now + LIST_MS;
-        transfer_start(request, engine->remote, "GET", NULL, REQUEST_MS, "/v1.%u/containers/json",
-                       engine->version);
+        request_list(engine, now);
     }
 }
 
@@ -367,6 +439,7 @@ void engine_step(struct docker_engine *engine, uint64_t now)
 void engine_deinit(struct docker_engine *engine)
 {
     end_session(engine);
+    json_decref(engine->unreadable);
     HASH_FREE_ALL(engine->containers, container_free);
     mem_free(engine->problem);
 }

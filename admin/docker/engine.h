@@ -38,8 +38,10 @@ struct docker_engine {
     json_t *hinted, *listed; /* sets of ids to inspect; those of events come first */
     char *inspected;         /* the id of ENGINE_INSPECT */
     json_t *joined;          /* during ENGINE_NETWORK: the container that uses that network */
-    bool has_listed;         /* in this session */
-    uint64_t due_ms;         /* of the next session or list */
+    char *suspect; /* its inspection has failed; the next list shows whether the engine has too */
+    json_t *unreadable; /* the set of listed ids whose last inspection has failed */
+    bool has_listed;    /* in this session */
+    uint64_t due_ms;    /* of the next session or list */
 };
 
 void engine_step(struct docker_engine *engine, uint64_t now);
@@ -54,7 +56,18 @@ bool engine_read_version(struct docker_engine *engine, const json_t *response);
 bool engine_read_list(struct docker_engine *engine, const json_t *response);
 void engine_read_event(struct docker_engine *engine, const json_t *event, uint64_t now);
 
+/* Records that the engine has not described this container. */
+void engine_fail_container(struct docker_engine *engine, const char *id);
+
 /* `response` is NULL if the container is gone. */
 bool engine_read_container(struct docker_engine *engine, const char *id, const json_t *response);
+
+/* The id or name of the container whose network this one has joined, if it is safe in a URL. */
+const char *engine_network_owner(const json_t *inspected);
+
+/* Like engine_read_container, with the network of `owner`, which is NULL if it is gone. It changes
+ * `response`. */
+bool engine_read_joined(struct docker_engine *engine, const char *id, json_t *response,
+                        const json_t *owner);
 
 #endif

@@ -22,9 +22,8 @@ json_t *entry_policies_find(json_t *stored)
     const char *id;
     json_object_foreach(stored, id, object)
     {
-        json_t *spec = value_at(object, "spec");
-        if (selects_by(spec, ENTRY_POINT_LABEL) || selects_by(spec, MIDDLEWARE_LABEL)) {
-            json_array_append(policies, spec);
+        if (text_at_is(object, "kind", "Policy")) {
+            json_array_append(policies, value_at(object, "spec"));
         }
     }
     return policies;
@@ -72,6 +71,11 @@ static bool selects(const json_t *policy, json_t *labels)
     return matches;
 }
 
+bool docker_policy_selects(const json_t *policy, json_t *labels, const char *host)
+{
+    return covers_host(policy, host) && selects(policy, labels);
+}
+
 /* Returns the networks that are in both lists. NULL: there are none, or an entry is no network. */
 static json_t *intersect(const json_t *left, const json_t *right)
 {
@@ -109,8 +113,9 @@ const char *entry_policies_combine(const struct translation *translation, json_t
         for (size_t j = 0; j < json_array_size(translation->policies); j++) {
             const json_t *policy = json_array_get(translation->policies, j);
             const json_t *value = value_at(value_at(policy, "route"), fields[i]);
-            if (value != NULL && covers_host(policy, text_at(spec, "host")) &&
-                selects(policy, labels)) {
+            if (value != NULL &&
+                (selects_by(policy, ENTRY_POINT_LABEL) || selects_by(policy, MIDDLEWARE_LABEL)) &&
+                docker_policy_selects(policy, labels, text_at(spec, "host"))) {
                 of_entry_point = selects_by(policy, ENTRY_POINT_LABEL) ? value : of_entry_point;
                 count++;
             }

@@ -55,6 +55,7 @@ static bool changes_path(const struct middleware_chain *chain)
 static void add_basic_auth(struct middleware_chain *chain, const struct section *section)
 {
     json_t *users = section_list(section, "basicauth.users");
+    chain->users_from = chain->owner->id;
     struct buf file;
     buf_init(&file, SIZE_MAX / 2);
     for (size_t i = 0; i < json_array_size(users); i++) {
@@ -99,21 +100,45 @@ static const struct container *find_auth_container(const struct middleware_chain
     return found;
 }
 
+/* If the agent cannot write when the engine restarts, another container can get an address that the
+ * engine has chosen, and then decides about access. With TLS, it would need the certificate. */
+static int find_auth_address(const struct middleware_chain *chain, const struct container *found,
+                             const struct url_origin *origin, struct container_address *ret_address,
+                             struct err_info *err)
+{
+    int rc = service_address(chain->translation, found, origin->port, ret_address, err);
+    if (rc != RC_OK || origin->is_https) {
+        return rc;
+    }
+    if (ret_address->choice == ENGINE_CHOSE_PORT) {
+        return err_set(err, RC_INVALID,
+                       "the engine chose the host port of %.64s, and can give it to another "
+                       "container; publish a fixed host port, as in \"8001:%u\"",
+                       found->name, origin->port);
+    }
+    if (ret_address->choice == ENGINE_CHOSE_IP) {
+        container_report(chain->container, CONTAINER_EXPOSED, "forwardauth.address",
+                         "the engine chose the address of %.64s, and can give it to another "
+                         "container; set a fixed one with ipv4_address",
+                         found->name);
+    }
+    return RC_OK;
+}
+
 /* Only containers can resolve the name of a container, so each agent registers the one of its
  * machine. Different addresses get different Backends, so that they never share requests. */
 static int set_auth_backend(struct middleware_chain *chain, const struct url_origin *origin,
                             struct err_info *err)
 {
     const struct container *found = find_auth_container(chain, origin->host);
-    char address[ADDR_TEXT_MAX];
+    struct container_address address;
     if (found == NULL && strpbrk(origin->host, ".:") == NULL) {
         return err_set(err, RC_INVALID,
                        "no container with traefik.enable has the name %.64s in the middleware's "
                        "project; define the middleware on that container",
                        origin->host);
     }
-    if (found != NULL &&
-        service_address(chain->translation, found, origin->port, address, err) != RC_OK) {
+    if (found != NULL && find_auth_address(chain, found, origin, &address, err) != RC_OK) {
         return RC_INVALID;
     }
     json_t *target = json_sprintf(strchr(origin->host, ':') != NULL ? "[%s]:%u" : "%s:%u",
@@ -129,9 +154,9 @@ static int set_auth_backend(struct middleware_chain *chain, const struct url_ori
     bool is_valid = docker_document_is_valid(backend, err);
     if (is_valid) {
         value_replace(&chain->backend, json_incref(backend));
-        value_replace(&chain->endpoint,
-                      found != NULL ? service_endpoint(chain->translation, found, name, address)
-                                    : NULL);
+        value_replace(
+            &chain->endpoint,
+            found != NULL ? service_endpoint(chain->translation, found, name, address.text) : NULL);
     }
     json_decref(backend);
     json_decref(target);
@@ -332,6 +357,10 @@ static const struct middleware_type {
 
 static void apply_section(struct middleware_chain *chain, const struct section *section)
 {
+    if (!translation_charge(chain->translation, section->values)) {
+        chain->has_failed = chain->restricts = true;
+        return;
+    }
     const char *key, *unknown = json_object_iter_key(json_object_iter(section->values));
     json_t *value;
     for (const struct middleware_type *type = TYPES; type < TYPES + ARRAY_LEN(TYPES); type++) {
@@ -664,18 +693,31 @@ static bool has_prefix(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
+/* Counts the specs from *charged on. Returns false beyond the container's limit. */
+static bool charge_specs(struct middleware_chain *chain, const json_t *specs, size_t *charged)
+{
+    while (*charged < json_array_size(specs)) {
+        chain->has_failed |=
+            !translation_charge(chain->translation, json_array_get(specs, (*charged)++));
+    }
+    return !chain->has_failed;
+}
+
 void middlewares_expand(struct middleware_chain *chain, json_t *alternative, json_t *specs)
 {
+    size_t charged = json_array_size(specs);
     if (chain->redirect != NULL) {
         add_regex_route(chain, alternative, specs);
     }
     json_t *base = add_spec(specs, alternative, chain->spec);
-    if (chain->before_redirect != NULL) {
+    if (!charge_specs(chain, specs, &charged) || chain->before_redirect != NULL) {
         return;
     }
     /* The first prefix that fits is stripped. One below the Route's path needs its own Route. */
     const char *path = text_at_or(alternative, "path", "/"), *stripped = "";
-    for (size_t i = 0; i < json_array_size(chain->stripped) && stripped[0] == '\0'; i++) {
+    for (size_t i = 0; i < json_array_size(chain->stripped) && stripped[0] == '\0' &&
+                       charge_specs(chain, specs, &charged);
+         i++) {
         const char *prefix = text_of(json_array_get(chain->stripped, i));
         bool is_needed = has_prefix(prefix, path) && !text_at_is(alternative, "pathType", "Exact");
         for (size_t j = 0; j < i; j++) {
@@ -691,4 +733,6 @@ void middlewares_expand(struct middleware_chain *chain, json_t *alternative, jso
         }
     }
     rewrite_path(chain, base, stripped, specs);
+    (void)translation_charge(chain->translation, value_at(base, "rewrite"));
+    (void)charge_specs(chain, specs, &charged);
 }

@@ -30,6 +30,7 @@ struct router {
     const struct section *service;
     json_t *documents;
     bool has_tls, has_auth_backend, has_failed, restricts;
+    bool is_cut;       /* it lacks Routes, because the container has too many */
     bool is_misplaced; /* the entry points that it was meant for are unknown */
 };
 
@@ -278,10 +279,16 @@ static json_t *tls_of(const struct router *router, const char *termination)
     return json_pack("{s:s,s:o*}", "termination", termination, "acme", orders ? json_true() : NULL);
 }
 
-/* The first object has the router's name, and the others a number after it. */
+/* The first object has the router's name, and the others a number after it. Takes the reference to
+ * spec. Returns NULL if the container has too many. */
 static json_t *add_document(struct router *router, const char *kind, const char *suffix,
                             size_t number, json_t *spec)
 {
+    if (++router->translation->routes > CONTAINER_ROUTES_MAX) {
+        router->is_cut = true;
+        json_decref(spec);
+        return NULL;
+    }
     char *name = number == 0 ? mem_printf("%s%s", router->name, suffix)
                              : mem_printf("%s%s.%zu", router->name, suffix, number + 1);
     json_t *document = docker_document(router->translation, kind, name, spec);
@@ -297,7 +304,10 @@ static void add_target(const struct router *router, json_t *spec)
         return;
     }
     json_object_set_new(spec, "to", json_pack("[{s:s}]", "backend", router->backend));
-    service_apply(router->service, spec);
+    if (translation_charge(router->translation, NULL)) {
+        service_apply(router->service, spec);
+        (void)translation_charge(router->translation, value_at(spec, "sticky"));
+    }
 }
 
 static json_t *tls_with_redirect(const struct router *router, json_t *listeners)
@@ -360,6 +370,10 @@ static void add_routes(struct router *router, bool is_tls, json_t *listeners, js
         }
         json_t *document = add_document(router, "Route", is_tls ? ".tls" : "", i, spec);
         json_object_set_new(value_at(document, "metadata"), "labels", json_copy(labels));
+        if (chain.users_from != NULL) {
+            json_object_set_new(value_at(document, "metadata"), "annotations",
+                                json_pack("{s:s}", USERS_ANNOTATION, chain.users_from));
+        }
     }
     if (chain.backend != NULL && !router->has_auth_backend) {
         router->has_auth_backend = true;
@@ -556,13 +570,18 @@ bool router_translate(struct translation *translation, struct container *contain
     } else {
         serves = add_http_routes(&router);
     }
-    bool is_located = is_tcp(&router) || has_every_host(&router);
+    if (router.is_cut || !translation_charge(translation, NULL)) {
+        REPORT(&router, CONTAINER_CLOSED, "rule",
+               "the container's labels expand to more than %d Routes or %d MiB",
+               CONTAINER_ROUTES_MAX, CONTAINER_BYTES_MAX >> 20);
+    }
+    bool is_located = is_tcp(&router) || (has_every_host(&router) && !router.is_cut);
     if (!is_located && !router.has_failed && serves) {
         REPORT(&router, CONTAINER_CLOSED, "rule", "each alternative needs a Host");
     }
     if (!is_located && router.restricts) {
         REPORT(&router, CONTAINER_CLOSED, "rule",
-               "its access rules apply to unknown hosts, so all routes are closed");
+               "no Route can describe what its access rules protect, so all routes are closed");
         json_object_set_new(translation->unprotected, router.backend, json_true());
     }
     bool is_empty = json_array_size(router.documents) == 0;

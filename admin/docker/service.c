@@ -107,7 +107,7 @@ static const char *read_scheme(const struct translation *translation, const stru
 }
 
 int service_address(const struct translation *translation, const struct container *container,
-                    uint16_t port, char ret_address[ADDR_TEXT_MAX], struct err_info *err)
+                    uint16_t port, struct container_address *ret_address, struct err_info *err)
 {
     if (docker_is_local(translation->options) && !translation->may_use_local) {
         return err_set(err, RC_INVALID,
@@ -119,7 +119,7 @@ int service_address(const struct translation *translation, const struct containe
 
 static const char *read_address(const struct translation *translation,
                                 const struct container *container, const struct section *section,
-                                uint16_t *port, char ret_address[ADDR_TEXT_MAX],
+                                uint16_t *port, struct container_address *ret_address,
                                 struct err_info *err)
 {
     const char *text = section_value(section, SERVER "port");
@@ -156,7 +156,8 @@ void service_translate(struct translation *translation, struct container *contai
                        enum section_kind kind, const char *name, const struct section *section,
                        uint16_t port)
 {
-    char backend[DOCKER_ID_SIZE], address[ADDR_TEXT_MAX];
+    char backend[DOCKER_ID_SIZE];
+    struct container_address address = {0};
     service_backend(container, kind, name, backend);
     char *label = kind == NATIVE_SERVICE ? mem_strdup(NATIVE_LABEL)
                                          : mem_printf("traefik.%s.services.%s",
@@ -170,7 +171,7 @@ void service_translate(struct translation *translation, struct container *contai
         fault = read_scheme(translation, section, spec, &err);
     }
     if (fault == NULL) {
-        fault = read_address(translation, container, section, &port, address, &err);
+        fault = read_address(translation, container, section, &port, &address, &err);
     }
     if (fault == NULL) {
         json_object_set_new(spec, "waitForEndpoint", json_string(WAIT_FOR_ENDPOINT));
@@ -182,7 +183,8 @@ void service_translate(struct translation *translation, struct container *contai
     struct definition *definition =
         definition_add(translation, container, "service", backend, label);
     if (fault == NULL) {
-        definition->endpoint = service_endpoint(translation, container, backend, address);
+        definition->endpoint = service_endpoint(translation, container, backend, address.text);
+        definition->unstable_port = address.choice == ENGINE_CHOSE_PORT ? port : 0;
     }
     definition->published_port = container_publishes(container, port) ? port : 0;
     json_array_append_new(definition->documents,

@@ -54,6 +54,14 @@ json_t *docker_document(const struct translation *translation, const char *kind,
                      translation->options->namespace_, "name", name, "spec", spec);
 }
 
+bool translation_charge(struct translation *translation, const json_t *value)
+{
+    if (value != NULL && translation->bytes <= CONTAINER_BYTES_MAX) {
+        translation->bytes += json_dumpb(value, NULL, 0, JSON_COMPACT | JSON_ENCODE_ANY);
+    }
+    return translation->bytes <= CONTAINER_BYTES_MAX;
+}
+
 struct definition *definition_add(struct translation *translation, struct container *container,
                                   const char *type, const char *name, const char *label)
 {
@@ -234,19 +242,56 @@ bool route_restricts_access(const json_t *route)
     return text_at_is(route, "kind", "Route") && !route_order_of(value_at(route, "spec")).is_open;
 }
 
-/* `first` is the container's first definition. */
-static void report_bypass(const struct translation *translation, size_t first, const json_t *route)
+/* Reports the ways in which clients can reach a protected service without its access rules. */
+static void report_bypasses(const struct translation *translation)
 {
-    const char *backend = text_at(json_array_get(value_at(route, "spec.to"), 0), "backend");
-    for (size_t i = first; i < translation->count; i++) {
+    json_t *protected = json_object();
+    for (size_t i = 0; i < translation->count; i++) {
+        const json_t *documents = translation->definitions[i].documents;
+        for (size_t j = 0; j < json_array_size(documents); j++) {
+            const json_t *route = json_array_get(documents, j);
+            const json_t *target = json_array_get(value_at(route, "spec.to"), 0);
+            if (target != NULL && route_restricts_access(route)) {
+                json_object_set_new(protected, text_at(target, "backend"), json_true());
+            }
+        }
+    }
+    for (size_t i = 0; i < translation->count; i++) {
         const struct definition *service = &translation->definitions[i];
-        if (service->published_port != 0 && strcmp(strchr(service->id, '/') + 1, backend) == 0 &&
-            route_restricts_access(route)) {
+        if (json_object_get(protected, strchr(service->id, '/') + 1) == NULL) {
+            continue;
+        }
+        if (service->unstable_port != 0) {
+            container_report(service->container, CONTAINER_EXPOSED, service->label,
+                             "the engine chose the host port, so after a restart an open route's "
+                             "old port can lead here; publish a fixed host port, as in \"8001:%u\"",
+                             service->unstable_port);
+        }
+        if (service->published_port != 0) {
             container_report(service->container, CONTAINER_EXPOSED, service->label,
                              "port %u is published, so clients that reach the machine bypass the "
                              "route's access rules",
                              service->published_port);
         }
+    }
+    json_decref(protected);
+}
+
+/* Each Endpoint lists all definitions of its container, so their total size is quadratic. */
+static void limit_endpoints(struct translation *translation, size_t first_definition)
+{
+    size_t count = 0, bytes = 0;
+    for (size_t i = first_definition; i < translation->count; i++) {
+        count += translation->definitions[i].endpoint != NULL;
+        bytes += strlen(translation->definitions[i].id) + 1;
+    }
+    for (size_t i = first_definition; i < translation->count && count * bytes > CONTAINER_BYTES_MAX;
+         i++) {
+        struct definition *definition = &translation->definitions[i];
+        container_report(definition->container, CONTAINER_CLOSED, "traefik.*",
+                         "the container has too many routers and services, so it gets no requests");
+        json_decref(definition->endpoint);
+        definition->endpoint = NULL;
     }
 }
 
@@ -318,9 +363,14 @@ void translation_run(struct translation *translation)
         for (size_t i = 0; i < CONTAINER_PROBLEMS; i++) {
             json_object_clear(at->problems[i]);
         }
+        if (at->is_unreadable) {
+            container_report(at, CONTAINER_CLOSED, "engine",
+                             "the container cannot be inspected, so it gets no requests");
+        }
     }
     for (struct container *at = translation->containers; at != NULL; at = at->hh.next) {
         size_t first = translation->count;
+        translation->routes = translation->bytes = 0;
         bool is_complete = translate_traefik(translation, at);
         if (at->native != NULL) {
             is_complete &= translate_native(translation, at);
@@ -331,16 +381,16 @@ void translation_run(struct translation *translation)
             if (!is_complete && definition->is_router) {
                 definition_close(translation, definition);
             }
-            for (size_t j = 0; j < json_array_size(definition->documents); j++) {
-                report_bypass(translation, first, json_array_get(definition->documents, j));
-            }
         }
+        limit_endpoints(translation, first);
         stamp(translation, at, first);
     }
     for (size_t i = 0; i < translation->count; i++) {
         close_if_unprotected(translation, &translation->definitions[i]);
     }
     native_priorities_order(translation);
+    hidden_routes_close(translation);
+    report_bypasses(translation);
     middlewares_report_unused(translation);
     json_decref(translation->unprotected);
     json_decref(translation->policies);

@@ -16,6 +16,10 @@
 /* On Endpoints: the ids of the container's definitions, with spaces between them. */
 #define DEFINES_ANNOTATION "skein.dev/defines"
 
+/* On Routes with passwords: the id of the container that has them. Nodes never show passwords, so
+ * the agent sees their change by this annotation and the rank. */
+#define USERS_ANNOTATION "skein.dev/users-from"
+
 /* A Route has these labels, so that Policies can select it. */
 #define MIDDLEWARE_LABEL  "middleware.skein.dev/"
 #define ENTRY_POINT_LABEL "entrypoint.skein.dev/"
@@ -24,6 +28,9 @@
 #define UNSERVED_DOMAIN ".closed.invalid"
 
 enum { DOCKER_ID_SIZE = 200, DOCKER_PRIORITY_MAX = 1000000 };
+
+/* What one container may expand to. The bytes are JSON, and include intermediate copies. */
+enum { CONTAINER_ROUTES_MAX = 1024, CONTAINER_BYTES_MAX = 4 << 20 };
 
 /* A rank is "TIME AGENT/CONTAINER", and ranks compare as strings. This prefix makes a container
  * without Endpoints rank below all that have some. */
@@ -47,6 +54,7 @@ struct definition {
     bool restricts; /* it is a router of Traefik with an access rule */
     bool is_auth;   /* it is the service of a forwardauth, whose Endpoint is another container */
     bool has_derived_priority; /* it is a native route whose label sets none */
+    uint16_t unstable_port;    /* of a service, if the engine has chosen its host port */
     uint16_t published_port;   /* of a service, if other machines can connect to it directly */
 };
 
@@ -60,8 +68,9 @@ struct translation {
 
     struct definition *definitions;
     size_t count;
-    json_t *unprotected; /* the set of Backends that have an access rule for unknown hosts */
-    json_t *policies;    /* the specs of those that select by entry point or middleware */
+    json_t *unprotected;  /* the set of Backends that have an access rule for unknown hosts */
+    json_t *policies;     /* their specs */
+    size_t routes, bytes; /* that the current container has used of its limits */
 };
 
 /* ---- translation.c ---- */
@@ -69,6 +78,10 @@ struct translation {
 /* Also replaces the problems of each container. */
 void translation_run(struct translation *translation);
 void translation_deinit(struct translation *translation);
+
+/* Counts the value, which may be NULL, for the current container. Returns false beyond the limit.
+ */
+bool translation_charge(struct translation *translation, const json_t *value);
 
 /* Writes a DNS label that differs for different texts, and returns `out`. */
 const char *docker_name(const char *text, char out[DOCKER_NAME_SIZE]);
@@ -122,7 +135,7 @@ void definition_close(const struct translation *translation, struct definition *
 /* The address at which the nodes reach a port of the container. */
 MUST_CHECK int service_address(const struct translation *translation,
                                const struct container *container, uint16_t port,
-                               char ret_address[ADDR_TEXT_MAX], struct err_info *err);
+                               struct container_address *ret_address, struct err_info *err);
 
 /* Returns a new document, which is disabled unless the container can serve. */
 json_t *service_endpoint(const struct translation *translation, const struct container *container,
@@ -144,7 +157,7 @@ void service_apply(const struct section *section, json_t *spec);
 
 /* The effect of a router's middlewares on the requests of one scheme. */
 struct middleware_chain {
-    const struct translation *translation;
+    struct translation *translation;
     struct container *container;
     const char *name; /* of the router's objects */
     bool is_tls;
@@ -152,6 +165,7 @@ struct middleware_chain {
     json_t *labels;                 /* of the Route */
     json_t *backend, *endpoint;     /* the documents for forward authentication, or NULL */
     const struct container *owner;  /* of the label that is being applied */
+    const char *users_from;         /* for USERS_ANNOTATION, or NULL */
     json_t *inherited;              /* for each field, how many Policies supply it */
     json_t *stripped;               /* prefixes that are removed from the path, or NULL */
     const char *added;              /* the prefix that is added to the path, or NULL */
@@ -160,14 +174,15 @@ struct middleware_chain {
     /* The spec, with the redirect, and the labels as of a redirectscheme that applies, or NULL. */
     json_t *before_redirect, *labels_before_redirect;
     bool restricts;  /* it may refuse clients, or is not understood */
-    bool has_failed; /* the container has a problem that says why */
+    bool has_failed; /* the container has a problem that says why, or has exceeded its limit */
     unsigned count;
 };
 
 /* The caller sets the members up to is_tls. `label` is the one that lists the names. */
 void middlewares_apply(struct middleware_chain *chain, const json_t *names, const char *label);
 
-/* Adds the specs for one alternative of the rule to `specs`, without `to`. */
+/* Adds the specs for one alternative of the rule to `specs`, without `to`. If the chain fails, they
+ * still cover its requests. */
 void middlewares_expand(struct middleware_chain *chain, json_t *alternative, json_t *specs);
 void middlewares_deinit(struct middleware_chain *chain);
 
@@ -178,6 +193,9 @@ void middlewares_report_unused(const struct translation *translation);
 
 /* Returns a new array for translation->policies. */
 json_t *entry_policies_find(json_t *stored);
+
+/* Whether the spec of a Policy applies to a Route. It errs toward true. */
+bool docker_policy_selects(const json_t *policy, json_t *labels, const char *host);
 
 /* Makes a Route with these labels obey both its entry points' Policies and its middlewares.
  * Returns the field for which that is impossible, or NULL. */
@@ -193,6 +211,11 @@ bool native_priority_derive(json_t *spec);
 /* Removes the derived priority of open routes. Raises priorities where they would reverse the usual
  * order of two native routes, or leave the requests of one to a wider open router. */
 void native_priorities_order(const struct translation *translation);
+
+/* ---- hidden_routes.c ---- */
+
+/* Closes and reports the requests that routers would take from protected Routes of manifests. */
+void hidden_routes_close(const struct translation *translation);
 
 /* ---- headers.c ---- */
 

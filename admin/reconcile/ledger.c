@@ -347,7 +347,8 @@ static void set_document(struct ledger *ledger, struct entry *entry, const json_
                         json_sprintf("%" PRIx32, ledger->inputs.listed));
     json_t *spec = value_at(document, "spec");
     const char *hidden = entry->kind->secrets; /* nodes never show these fields */
-    if (hidden != NULL && digest(spec, hidden) != digest(spec, NULL)) {
+    if (ledger->sharing.agent == NULL && hidden != NULL &&
+        digest(spec, hidden) != digest(spec, NULL)) {
         json_object_set_new(annotations, HASH_ANNOTATION,
                             json_sprintf("%016" PRIx64, digest(spec, NULL)));
     }

@@ -137,7 +137,8 @@ typedef uint32_t ledger_kind_bit(const char *id);
 
 /*
  * For controllers that share objects with each other. Endpoints are then objects of their own, a
- * Backend is compared without them, and those of other agents are foreign.
+ * Backend is compared without them, and those of other agents are foreign. Objects get no hash of
+ * their secrets, so the controller must change an annotation whenever it changes a secret.
  */
 struct ledger_sharing {
     const char *agent; /* NULL: the controller is alone */

@@ -41,8 +41,10 @@ class _Handler(BaseHTTPRequestHandler):
         elif engine.failure:
             self._send(*engine.failure)
         elif versioned[2] == "/containers/json":
-            self._send(200, [{"Id": item["Id"], "Labels": item["Config"]["Labels"]}
+            self._send(200, [{"Id": item["Id"], "Names": [item["Name"]], "Labels": item["Config"]["Labels"]}
                              for item in list(engine.containers.values())])
+        elif versioned[2].split("/")[2] in engine.damaged:
+            self._send(500, {"message": "the layer does not exist"})
         else:
             found = engine.containers.get(versioned[2].split("/")[2])
             self._send(200 if found else 404, found or {"message": "No such container"})
@@ -81,6 +83,7 @@ class Engine:
         self.streams: list[queue.SimpleQueue[object]] = []
         self.paths: list[str] = []
         self.failure: tuple[int, object] | None = None  # the response to lists and inspections
+        self.damaged: set[str] = set()  # the ids whose inspection fails
         self.folder = tempfile.mkdtemp(prefix="engine.")  # the path of a socket must be short
         self.socket = f"{self.folder}/sock"
         self._server = _Server(self.socket, _Handler)
@@ -89,7 +92,7 @@ class Engine:
 
     def run(self, name: str, labels: dict[str, str], published: int | None = None, project: str = "shop",
             service: str | None = None, networks: dict[str, str] | None = None, health: str | None = None,
-            announce: bool = True) -> Any:
+            announce: bool = True, is_port_fixed: bool = True) -> Any:
         """Adds a container that exposes port 80. Each one is newer than all before it."""
         created = datetime.datetime.fromtimestamp(next(_SECONDS), datetime.timezone.utc).isoformat()
         container = {
@@ -99,7 +102,8 @@ class Engine:
             "Config": {"ExposedPorts": {"80/tcp": {}},
                        "Labels": {"com.docker.compose.project": project,
                                   "com.docker.compose.service": service or name.rstrip("-0123456789"), **labels}},
-            "HostConfig": {"NetworkMode": "default"},
+            "HostConfig": {"NetworkMode": "default",
+                           "PortBindings": {"80/tcp": [{"HostPort": str(published) if is_port_fixed else ""}]}},
             "NetworkSettings": {
                 "Ports": {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": str(published)}] if published else None},
                 "Networks": {network: {"IPAddress": address} for network, address in (networks or {}).items()}},

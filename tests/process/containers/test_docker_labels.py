@@ -74,6 +74,61 @@ def test_passwords_and_forward_authentication(fleet):
     fleet.await_status(200, headers=ANN)
     assert fleet.await_status(401, host=f"staff.{fleet.host}").text == "judge\n"
     await_problem(fleet.node, "ContainerExposed", f"{fleet.namespace}/m1/web-1", "port 80 is published")
+    # The engine may give a port that it has chosen to another container.
+    engine.run("loose", traefik("loose", f"Host(`loose.{fleet.host}`)", middlewares="login"), origin.port,
+               is_port_fixed=False)
+    engine.run("risky", traefik("risky", f"Host(`risky.{fleet.host}`)", middlewares="risky")
+               | middleware("risky", "forwardauth", address="http://loose"), origin.port)
+    await_problem(fleet.node, "ContainerExposed", f"{fleet.namespace}/m1/loose", "publish a fixed host port")
+    fleet.await_status(200, host=f"loose.{fleet.host}", headers=ANN)
+    closed(fleet, "risky", "publish a fixed host port")
+    fleet.await_status(503, host=f"risky.{fleet.host}")
+
+
+def test_a_new_password_applies_and_leaves_no_hash(fleet):
+    engine = fleet.machine()
+    engine.run("users-1", {"traefik.enable": "true"} | middleware("login", "basicauth", users="ann:{PLAIN}old"))
+    engine.run("web-1", traefik("web", f"Host(`{fleet.host}`)", middlewares="login"), fleet.origin("web").port)
+    fleet.await_status(401, headers=ANN)
+    before = fleet.objects("routes")["shop.web"]["metadata"]["annotations"]
+    new = engine.run("users-2", {"traefik.enable": "true"}
+                     | middleware("login", "basicauth", users="ann:{PLAIN}secret"))
+    fleet.await_status(200, headers=ANN)
+    after = fleet.objects("routes")["shop.web"]["metadata"]["annotations"]
+    assert after == before | {"skein.dev/users-from": new["Id"]}
+
+
+def test_a_router_does_not_take_the_requests_of_a_protected_manifest(fleet):
+    engine, origin = fleet.machine(), fleet.origin("web")
+
+    def manifest(name, **fields):
+        return route(name, f"{name}.{fleet.host}", "shop.web-shop", namespace=fleet.namespace,
+                     **{"path": "/admin", **fields})
+
+    def run(name, condition=""):
+        engine.run(name, traefik(name, f"Host(`{name}.{fleet.host}`){condition}"), origin.port)
+
+    lan = {"allowFrom": ["192.0.2.0/24"]}
+    run("web")
+    fleet.await_status(200, "/admin", f"web.{fleet.host}")
+    selected = manifest("selected")
+    selected["metadata"]["labels"] = {"staff": "yes"}
+    apply(fleet.nodes, manifest("web", **lan), manifest("apart", **lan), selected,
+          policy("staff", lan, fleet.namespace, selector="staff"),
+          manifest("regex", path=".*/admin", pathType="Regex", **lan))
+    run("regex", " && PathPrefix(`/app`)")
+    fleet.await_status(503, "/app/admin", f"regex.{fleet.host}")
+    fleet.await_status(403, "/admin", f"regex.{fleet.host}")
+    run("selected")
+    run("apart", " && !PathPrefix(`/admin`)")
+    for name, status in (("web", 503), ("selected", 503), ("apart", 403)):
+        fleet.await_status(200, "/", f"{name}.{fleet.host}")
+        fleet.await_status(status, "/admin", f"{name}.{fleet.host}")
+    priority = fleet.objects("routes")["shop.web"]["spec"]["priority"]
+    closed(fleet, "web", f"give that Route a priority above {priority}")
+    apply(fleet.nodes, manifest("web", priority=priority + 1, **lan))
+    await_no_problem(fleet.node, "ContainerClosed", f"{fleet.namespace}/m1/web")
+    fleet.await_status(403, "/admin", f"web.{fleet.host}")
 
 
 def test_forward_authentication_asks_only_the_project_of_the_middleware(fleet):

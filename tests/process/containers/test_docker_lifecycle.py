@@ -153,6 +153,25 @@ def test_a_failing_engine_deletes_nothing(fleet):
     until(lambda: not versions(fleet), "the objects of the vanished container are deleted")
 
 
+def test_a_container_that_cannot_be_inspected_stops_no_other(fleet):
+    engine, origin = Engine(), fleet.origin("web")
+    bad = engine.run("bad-1", traefik("bad", f"Host(`{fleet.host}`) && PathPrefix(`/admin`)", middlewares="office")
+                     | middleware("office", "ipallowlist", sourcerange="192.0.2.0/24"), origin.port)
+    engine.damaged.add(bad["Id"])
+    fleet.machine(engine=engine)
+    web = engine.run("web-1", traefik("web", f"Host(`{fleet.host}`)"), origin.port)
+    fleet.await_status(200)
+    fleet.await_status(403, "/admin")
+    await_problem(fleet.node, "ContainerClosed", f"{fleet.namespace}/m1/bad-1", "cannot be inspected")
+    engine.damaged.add(web["Id"])
+    engine.event(web, "restart")
+    await_states(fleet, "Disabled")
+    engine.remove(web)
+    await_states(fleet)
+    engine.damaged.clear()
+    await_states(fleet, "Active")
+
+
 def test_the_agent_changes_nodes_repairs_edits_and_needs_no_events(make_fleet, cluster):
     fleet = make_fleet(cluster)
     engine = fleet.machine()
