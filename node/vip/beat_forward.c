@@ -375,6 +375,9 @@ static void run_share(struct beat_thread *thread, const struct beat_place *place
     local->has_address = follow_address(thread, place, item, share_is_involved(share, now_ms));
     share_scanned(share, &place->at.scan);
     remove_dead_old_releases(thread, share);
+    /* Probes use a raw socket, and the node may have named another interface since the rules. */
+    local->has_rules &=
+        vip_net_permits(thread->net, &place->at.addr, place->at.ifindex, NULL) == RC_OK;
     beat_checkup_run(thread, place, item);
     beat_rules_probe(thread, place, item);
     share_tick(share, now_ms);

@@ -139,7 +139,8 @@ static bool is_offer(const struct share_offer *offer)
 static bool is_address(const struct beat_address *address)
 {
     return is_plain_ip(&address->addr) && address->ifindex >= 0 &&
-           (unsigned)address->use <= ADDRESS_CONNECTED;
+           (unsigned)address->use <= ADDRESS_CONNECTED &&
+           address->scan.used.bytes[STEER_REST / 8] <= 1;
 }
 
 static bool is_member(const struct claim_member *member, const struct beat_member *route)

@@ -248,6 +248,24 @@ static void an_invalid_world_ends_the_thread(void **state)
     beat_keys_free(keys);
 }
 
+/* The encoder of reports and tables asserts that there is no further bucket. */
+static void a_world_with_a_bucket_beyond_the_last_is_invalid(void **state UNUSED)
+{
+    const struct side self = {.id = 1}, other = {.id = 2};
+    for (size_t bucket = STEER_REST; bucket <= STEER_REST + 1; bucket++) {
+        struct beat_world *world = world_of(&self, &other);
+        struct buf bytes;
+        buf_init(&bytes, BEAT_MESSAGE_BYTES_MAX);
+        bucket_set_add(&world->addresses[0].scan.used, bucket);
+        beat_world_encode(world, &bytes);
+        struct beat_world *decoded = beat_world_decode(bytes.data, bytes.len);
+        assert_int_equal(decoded != NULL, bucket == STEER_REST);
+        beat_world_free(decoded);
+        beat_world_free(world);
+        buf_deinit(&bytes);
+    }
+}
+
 static void a_join_does_not_wait_for_the_node_to_read_the_legacy(void **state UNUSED)
 {
     static const struct beat_mail mail = {.ending = BEAT_DETACH, .keys.count = 1};
@@ -288,6 +306,7 @@ int main(void)
         cmocka_unit_test(an_invalid_world_ends_the_thread),
         cmocka_unit_test(the_counter_passes_that_of_a_peer),
         cmocka_unit_test(a_join_does_not_wait_for_the_node_to_read_the_legacy),
+        cmocka_unit_test(a_world_with_a_bucket_beyond_the_last_is_invalid),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
