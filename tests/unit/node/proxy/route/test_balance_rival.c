@@ -198,7 +198,8 @@ static void respond(const struct sim *sim, struct endpoint *endpoint, enum outco
 static int count_first(struct sim *sim)
 {
     int count = 0;
-    for (int i = 0; i < 300; i++, sim->now_ms += 10) {
+    for (int i = 0; i < 300; i++) {
+        sim->now_ms += 10;
         const struct balance_ask ask = {
             .rng = &sim->rng, .turn = &sim->nodes[0].turns[0], .now_ms = sim_clock(sim)};
         bool is_full = false;
