@@ -349,6 +349,15 @@ static int add_text(const char **texts, size_t max, size_t *count, const struct 
     return RC_OK;
 }
 
+static void set_flag(struct args *args, const struct option_row *row)
+{
+    args->given |= row->bit;
+    if (row->bit == OPTION_WAIT) {
+        flag_repeats_note(&args->repeats, "--ack", args->ack, "all");
+        args->ack = "all";
+    }
+}
+
 static int set_option(struct args *args, const struct option_row *row, const char *value,
                       struct err_info *err)
 {
@@ -357,10 +366,6 @@ static int set_option(struct args *args, const struct option_row *row, const cha
         const char **text = (void *)((char *)args + row->offset);
         *text = row->bit == OPTION_TIMEOUT && strcmp(value, "0") == 0 ? "0s" : value;
         return RC_OK;
-    }
-    if (row->bit == OPTION_WAIT) {
-        flag_repeats_note(&args->repeats, "--ack", args->ack, "all");
-        args->ack = "all";
     }
     if (row->bit == OPTION_ACK_TIMEOUT) {
         return set_ack_timeout(args, value, err);
@@ -399,7 +404,7 @@ static int set_option(struct args *args, const struct option_row *row, const cha
         return add_text(args->response_headers, ARGS_HEADERS_MAX, &args->response_header_count, row,
                         value, err);
     }
-    return RC_OK; /* a flag: the bit says it all */
+    return RC_OK;
 }
 
 /* Where in the command line the parser is. */
@@ -454,11 +459,14 @@ static int parse_long(struct args *args, struct cursor *cursor, struct err_info 
         (strcmp(value, "client") == 0 || strcmp(value, "server") == 0)) {
         value = NULL; /* kubectl's forms; the node always does the check */
     }
-    if (row->value == NULL) {
-        return value == NULL ? set_option(args, row, NULL, err)
-                             : err_set(err, RC_INVALID, "%s takes no value", row->name);
+    if (row->value != NULL) {
+        return take_option(args, row, value, cursor, err);
     }
-    return take_option(args, row, value, cursor, err);
+    if (value != NULL) {
+        return err_set(err, RC_INVALID, "%s takes no value", row->name);
+    }
+    set_flag(args, row);
+    return RC_OK;
 }
 
 static int parse_letters(struct args *args, struct cursor *cursor, struct err_info *err)
@@ -471,10 +479,7 @@ static int parse_letters(struct args *args, struct cursor *cursor, struct err_in
                        : err_set(err, RC_INVALID, "unknown option -%c", *at);
         }
         if (row->value == NULL) {
-            int rc = set_option(args, row, NULL, err);
-            if (rc != RC_OK) {
-                return rc;
-            }
+            set_flag(args, row);
             continue;
         }
         return take_option(args, row, at[1] != '\0' ? at + 1 + (at[1] == '=') : NULL, cursor, err);
