@@ -5,8 +5,8 @@
 
 #include "node/base/ascii.h"
 #include "node/base/mem.h"
+#include "proto/codec/json_path.h"
 
-#include <ctype.h>
 #include <fnmatch.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -94,6 +94,18 @@ json_t *draft_pick(struct draft *draft, const json_t *object, const char *keys)
         put(picked, key, json_incref(json_object_get(object, key)));
     }
     return picked;
+}
+
+bool draft_same_fields(struct draft *draft, const json_t *one, const json_t *other,
+                       const char *paths)
+{
+    bool equal = true;
+    for (char *rest = draft_printf(draft, "%s", paths); rest != NULL && equal;) {
+        const char *path = strsep(&rest, " ");
+        equal = value_at(one, path) == value_at(other, path) ||
+                json_equal(value_at(one, path), value_at(other, path));
+    }
+    return equal;
 }
 
 void draft_map_set(json_t *map, const char *key, const void *item)
@@ -187,6 +199,22 @@ const char *draft_escape(struct draft *draft, const char *text, const char *doub
 char *draft_to_lower(char *text)
 {
     return ascii_lower(text, strlen(text));
+}
+
+char *draft_replace(char *text, const char *bytes, char with)
+{
+    for (char *at = text; (at = strpbrk(at, bytes)) != NULL; at++) {
+        *at = with;
+    }
+    return text;
+}
+
+char *draft_trim(char *text, const char *blanks)
+{
+    for (size_t len = strlen(text); len > 0 && strchr(blanks, text[len - 1]) != NULL; len--) {
+        text[len - 1] = '\0';
+    }
+    return text + strspn(text, blanks);
 }
 
 bool draft_is_listed(const char *name, const char *patterns)

@@ -36,6 +36,9 @@ void draft_push(struct draft *draft, struct list *list, void *item);
 const char *draft_dump(struct draft *draft, const json_t *value); /* compact JSON; "" for NULL */
 /* A new object with the members that these space-separated keys name, in that order. */
 json_t *draft_pick(struct draft *draft, const json_t *object, const char *keys);
+/* Whether both have the same value, or none, at each of the space-separated paths. */
+bool draft_same_fields(struct draft *draft, const json_t *one, const json_t *other,
+                       const char *paths);
 
 /* A map is a JSON object whose values are pointers. */
 void draft_map_set(json_t *map, const char *key, const void *item);
@@ -50,7 +53,10 @@ int draft_index(const char *text, const char *words); /* among space-separated w
 long draft_number(const char *text);                  /* or -1 */
 
 bool draft_is_listed(const char *name, const char *patterns); /* space-separated shell patterns */
-char *draft_to_lower(char *text);                             /* in place */
+/* These three change the text in place. draft_replace replaces each of the bytes. */
+char *draft_to_lower(char *text);
+char *draft_replace(char *text, const char *bytes, char with);
+char *draft_trim(char *text, const char *blanks);
 /* Doubles each byte of `doubled`, so that a template or replacement takes the text literally. */
 const char *draft_escape(struct draft *draft, const char *text, const char *doubled);
 

@@ -25,6 +25,7 @@ void import_init(struct import *import, const char *domain, const char *namespac
                               .emitted = json_object(),
                               .sources = json_object(),
                               .sites = json_object(),
+                              .faults = json_object(),
                               .draft = mem_new(sizeof(struct draft))};
     draft_init(import->draft, 0);
 }
@@ -39,6 +40,7 @@ void import_deinit(struct import *import)
     json_decref(import->emitted);
     json_decref(import->sources);
     json_decref(import->sites);
+    json_decref(import->faults);
     draft_release(import->draft);
     mem_free(import->draft);
 }
@@ -156,7 +158,9 @@ enum import_format import_detect(const char *text, size_t len)
         } else if (!is_yaml && starts_section(code, code_len)) {
             format = IMPORT_HAPROXY;
         } else if (memmem(visible, visible_len, "apiVersion", 10) != NULL ||
-                   memmem(visible, visible_len, "kind:", 5) != NULL) {
+                   memmem(visible, visible_len, "kind:", 5) != NULL ||
+                   (memmem(visible, visible_len, "\"kind\"", 6) != NULL &&
+                    memmem(visible, visible_len, "\"Settings\"", 10) != NULL)) {
             format = IMPORT_KUBERNETES;
         } else {
             format = IMPORT_UNKNOWN;

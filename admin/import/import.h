@@ -77,6 +77,7 @@ struct import {
     json_t *emitted;  /* what import_add_once was given, to the name of its object */
     json_t *sources;  /* the address of a document to "FILE:LINE" */
     json_t *sites;    /* the name of a Route of nginx or HAProxy to its site */
+    json_t *faults;   /* the results of import_fault */
     struct draft *draft; /* the memory of the output side, which has no work limit */
     size_t errors;
     size_t invalid; /* objects that a translator made, and that the validation refused */
@@ -166,6 +167,12 @@ const char *import_name(struct import *import, const char *kind, const char *nam
  * `least` is a number, a duration or "true", and is above the field's default. */
 void import_need_setting(struct import *import, struct import_place place, const char *field,
                          const char *least);
+/* Asks for timeouts.keepAlive or timeouts.clientHeader, and returns true, if the default is
+ * shorter. Takes the reference. */
+bool import_need_timeout(struct import *import, struct import_place place, bool is_idle,
+                         json_t *duration);
+/* Asks for the folder of a Unix socket, whose path is absolute. */
+void import_need_socket(struct import *import, struct import_place place, const char *path);
 
 struct faults;
 void import_validate(const json_t *document, struct faults *faults);

@@ -155,9 +155,7 @@ static const char *path_labels(struct import *import, const char *path, bool dro
     if (drops_slash && len > 1 && labels[len - 1] == '/') {
         labels[--len] = '\0';
     }
-    for (char *slash = labels; (slash = strchr(slash, '/')) != NULL;) {
-        *slash = '.';
-    }
+    (void)draft_replace(labels, "/", '.');
     bool is_plain =
         len <= PATH_WORDS_MAX && strchr(path, '.') == NULL && strstr(path, "--") == NULL;
     return is_plain && (len == 0 || name_is_dns(labels, len)) ? labels : NULL;

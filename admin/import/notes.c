@@ -7,7 +7,6 @@
 #include "node/base/mem.h"
 #include "proto/codec/near.h"
 #include "proto/codec/utf8.h"
-#include "proto/needs.h"
 
 #include <stdarg.h>
 
@@ -110,22 +109,4 @@ void import_note(struct import *import, enum import_kind kind, struct import_pla
     mem_free(line);
     import->errors += fails;
     import->refused |= (uint32_t)fails << kind;
-}
-
-void import_need_setting(struct import *import, struct import_place place, const char *field,
-                         const char *least)
-{
-    if (need_is_met(value_at(import->settings, field), least)) {
-        return;
-    }
-    /* Apply checks the limits of every import, and other Settings only after --strict. */
-    bool is_limit = after(field, "limits.") != NULL;
-    if ((is_limit || import->is_strict) &&
-        !need_is_met(json_object_get(import->needs, field), least)) {
-        put(import->needs, field, json_string(least));
-    }
-    if (!is_limit) {
-        import_note(import, IMPORT_SETTINGS, place, "required setting: %s: %s in Settings", field,
-                    least);
-    }
 }

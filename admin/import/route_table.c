@@ -3,9 +3,11 @@
  */
 #include "admin/import/route_table.h"
 
+#include "admin/import/fields.h"
 #include "admin/import/match.h"
 #include "admin/import/output.h"
 #include "proto/codec/json_path.h"
+#include "proto/codec/utf8.h"
 #include "proto/validate/listener.h"
 #include "proto/validate/validate.h"
 
@@ -284,15 +286,39 @@ static bool add_route(const struct route_table *table, json_t *spec, struct impo
     return true;
 }
 
+/* Returns the conditions of a route, cut to the sizes that Skein accepts. They match no less. */
+static json_t *widen(struct draft *draft, json_t *spec)
+{
+    struct row row = read_row(draft, spec);
+    json_t *wider = draft_pick(draft, spec, MATCH_FIELDS " clientAddress");
+    if (row.is_literal && strlen(row.path) > PATH_MAX_BYTES) {
+        size_t len = PATH_MAX_BYTES;
+        while (!utf8_is_valid(row.path, len)) {
+            len--;
+        }
+        put(wider, "path", json_stringn(row.path, len));
+        put(wider, "pathType", json_string("StringPrefix"));
+    }
+    put(wider, "match", json_deep_copy(json_object_get(spec, "match")));
+    json_t *lists[] = {value_at(wider, "match.headers"), value_at(wider, "match.values")};
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
+        while (json_array_size(lists[i]) > IMPORT_CONDITIONS_MAX) {
+            (void)json_array_remove(lists[i], json_array_size(lists[i]) - 1);
+        }
+    }
+    return wider;
+}
+
 /* Emits a route that refuses at least the requests that the invalid one would have matched. */
-static void add_refusal(const struct route_table *table, const json_t *invalid, size_t priority,
+static void add_refusal(const struct route_table *table, json_t *invalid, size_t priority,
                         struct import_place place)
 {
     static const char *const kept[] = {MATCH_FIELDS " clientAddress", "path pathType pathForm", ""};
     struct draft *draft = table->import->draft;
+    json_t *wider = widen(draft, invalid);
     json_t *edge = draft_keep(draft, json_pack("{ss}", "termination", "Edge"));
     for (size_t i = 0; i < 2 * ARRAY_LEN(kept); i++) {
-        json_t *fields = draft_pick(draft, invalid, kept[i / 2]);
+        json_t *fields = draft_pick(draft, wider, kept[i / 2]);
         put(fields, "respond", json_pack("{si}", "status", 503));
         bool keeps_tls = i % 2 == 0; /* the fault may be there */
         if ((keeps_tls || table->tls != NULL) &&

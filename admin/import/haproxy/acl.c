@@ -83,8 +83,8 @@ static void add_acl(struct acl acl, struct line *line, size_t at, size_t end)
     struct config *config = acl.config;
     line->used = true;
     acl.line = line;
-    for (size_t i = at; i <= end;
-         i++) { /* each is a flag or a pattern, or else the ACL is unknown */
+    /* Each word is a flag or a pattern, or else the ACL is unknown. */
+    for (size_t i = at; i <= end; i++) {
         (void)hap_take(line, i);
     }
     (void)hap_spend(config, 64 * line->words.count);
@@ -103,8 +103,7 @@ static void add_acl(struct acl acl, struct line *line, size_t at, size_t end)
             !line->variable && hap_matches(config, http_fetch, word(line, at)) > 0) {
             REPORT(config, line, IMPORT_ROUTING,
                    "%s never matches, because in mode tcp HAProxy usually chooses before the "
-                   "request arrives; "
-                   "for HTTP, use mode http",
+                   "request arrives; for HTTP, use mode http",
                    word(line, at));
             return;
         }

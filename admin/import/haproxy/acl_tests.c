@@ -319,7 +319,7 @@ static bool is_expressible(struct config *config, struct test test)
     json_t *spec = json_object();
     struct test *only = hap_test(config, test);
     (void)hap_put_match(&(struct view){.config = config}, spec, &only, 1, false);
-    return hap_fault(config, "Route", spec) == NULL;
+    return import_fault(config->import, "Route", spec) == NULL;
 }
 
 /* Returns false if the pattern is not supported. A pattern that cannot match adds nothing. */

@@ -84,14 +84,12 @@ static void put_limits(struct config *config, json_t *spec, const struct section
         }
     }
     if (limit > 0) {
-        if (limit > LIMIT_MAX) {
-            REPORT(config, leader->line, IMPORT_LIMITS, "maxconn is lowered to %d", LIMIT_MAX);
-        }
+        limit = import_clamp(config->import, IMPORT_LIMITS, hap_place(config, leader->line),
+                             "maxconn", limit, 1, LIMIT_MAX);
         /* In mode http, HAProxy's maxconn counts requests, also if they share a connection. */
         const char *field = same(text_at(spec, "protocol"), "Http2") ? "requestsPerEndpoint"
                                                                      : "connectionsPerEndpoint";
-        json_t *limits =
-            json_pack("{si si}", field, (int)MIN(limit, (long)LIMIT_MAX), "queue", LIMIT_MAX);
+        json_t *limits = json_pack("{si si}", field, (int)limit, "queue", LIMIT_MAX);
         put(limits, "queueTimeout", json_string("24d"));
         put(limits, "queueTimeout", hap_timeout(config, backend, "timeout connect"));
         put(limits, "queueTimeout", hap_timeout(config, backend, "timeout queue"));
@@ -99,9 +97,10 @@ static void put_limits(struct config *config, json_t *spec, const struct section
     }
     const char *ramp = server_option(leader, "slowstart");
     if (*ramp != '\0' && !among(ramp, "0 0us 0ms 0s 0m 0h 0d")) {
-        long ms = hap_milliseconds(hap_keep(config, hap_duration(config, leader->line, ramp)));
+        long ms = hap_read_ms(config, leader->line, ramp);
         put(spec, "slowStart",
-            hap_clamped(config, leader->line, IMPORT_BALANCING, "slowstart", ms, 0, RAMP_MS_MAX));
+            import_clamp_duration(config->import, IMPORT_BALANCING, hap_place(config, leader->line),
+                                  "slowstart", ms, 0, RAMP_MS_MAX));
     }
 }
 
@@ -206,14 +205,16 @@ static bool put_route_fields(struct config *config, const struct section *backen
         return false;
     }
     bool is_host = strcasecmp(word(line, 1), "host") == 0;
-    const char *fault =
-        is_host ? hap_fault(config, "Route", json_pack("{s{ss}}", "rewrite", "host", word(only, 1)))
-                : NULL;
+    const char *fault = is_host
+                            ? import_fault(config->import, "Route",
+                                           json_pack("{s{ss}}", "rewrite", "host", word(only, 1)))
+                            : NULL;
     if (fault != NULL) {
         LOST(config, line, "%s, so the servers are disabled", fault);
         return false;
     }
-    if (is_host || hap_can_edit(config, line, "request", word(line, 1))) {
+    if (is_host ||
+        import_can_edit(config->import, hap_place(config, line), "request", word(line, 1))) {
         put(fields, "nameHeader",
             json_pack("{ss ss ss}", "action", "Set", "name", word(line, 1), "value",
                       word(only, 1)));

@@ -32,14 +32,12 @@ static inline const char *server_option(const struct server *server, const char 
 /* The option "error" then holds what is wrong with the line, if anything. */
 void hap_read_server_options(struct config *config, struct line *line, size_t at, json_t *options);
 struct list hap_read_servers(struct config *config, const struct section *backend, long port);
-/* The path at which a server with this address is on the machine, or NULL if it is no Unix socket.
- */
+/* The path on the machine of a server's address, or NULL if it is no Unix socket. */
 const char *hap_socket_path(struct config *config, const char *address);
 void hap_refuse_server(struct config *config, struct server *server, const char *cause);
 /* The tls, proxyProtocol and protocol fields of a Backend that can reach the server. */
 json_t *hap_server_transport(struct config *config, const struct section *backend,
                              struct server *server);
-long hap_milliseconds(const json_t *duration); /* of a result of hap_duration; 0 for NULL */
 json_t *hap_timeout(struct config *config, const struct section *section,
                     const char *key); /* a new reference, or NULL */
 

@@ -6,8 +6,6 @@
 #include "admin/import/tls_lists.h"
 #include "proto/validate/listener.h"
 
-#include <ctype.h>
-
 #define VERSIONS "SSLv3 TLSv1.0 TLSv1.1 TLSv1.2 TLSv1.3"
 
 enum { SSL3, TLS10, TLS11, TLS12, TLS13 };
@@ -197,7 +195,7 @@ static json_t *tls_of(struct frontends *all, struct bind *bind, const json_t *op
         }
     }
     put(tls, "http2", http && !offers_h2 ? json_false() : NULL);
-    const char *fault = hap_fault(config, "Route", json_pack("{sO}", "tls", tls));
+    const char *fault = import_fault(config->import, "Route", json_pack("{sO}", "tls", tls));
     if (fault != NULL) {
         LOST(config, bind->line, "%s, so the port's traffic is refused", fault);
         bind->entry.closed = true;

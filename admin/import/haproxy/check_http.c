@@ -182,9 +182,7 @@ static const char *put_statuses(struct http_probe *probe)
             end++;
         }
         if (end > low) {
-            (void)json_array_append_new(ranges, end == low + 1
-                                                    ? json_sprintf("%d", low)
-                                                    : json_sprintf("%d-%d", low, end - 1));
+            (void)json_array_append_new(ranges, import_status_range(low, end - 1));
         }
         low = end;
     }
@@ -341,7 +339,8 @@ bool hap_read_http_probe(struct config *config, const struct section *backend,
     const char *error = NULL;
     if (text_at_is(probe.check, "method", "CONNECT") || probe.request_body != NULL ||
         *text_at(probe.check, "path") != '/' ||
-        hap_fault(config, "Backend", json_pack("{sO}", "healthCheck", probe.check)) != NULL) {
+        import_fault(config->import, "Backend", json_pack("{sO}", "healthCheck", probe.check)) !=
+            NULL) {
         error = put_as_step(&probe);
     } else {
         put_body(&probe);

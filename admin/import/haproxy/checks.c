@@ -75,9 +75,9 @@ static struct probe read_probe(struct config *config, const struct section *back
     bool is_translated = same(word(option, 1), "httpchk")
                              ? hap_read_http_probe(config, backend, option, &probe)
                              : hap_read_tcp_probe(config, backend, option, &probe);
-    const char *fault =
-        is_translated ? hap_fault(config, "Backend", json_pack("{sO}", "healthCheck", probe.check))
-                      : NULL;
+    const char *fault = is_translated ? import_fault(config->import, "Backend",
+                                                     json_pack("{sO}", "healthCheck", probe.check))
+                                      : NULL;
     return is_translated && (fault == NULL || hap_refuse_probe(config, option, fault))
                ? probe
                : (struct probe){0};
@@ -141,23 +141,22 @@ static struct connection connection_of(struct config *config, const struct serve
 
 static json_t *clamped(struct config *config, const struct line *line, long ms, long low, long high)
 {
-    return hap_clamped(config, line, IMPORT_HEALTH, "a time of the check", ms, low, high);
+    return import_clamp_duration(config->import, IMPORT_HEALTH, hap_place(config, line),
+                                 "a time of the check", ms, low, high);
 }
 
 static long interval_of(struct config *config, const struct server *server, const char *name)
 {
     const char *text = server_option(server, has_member(server->options, name) ? name : "inter");
-    return hap_milliseconds(hap_keep(config, hap_duration(config, server->line, text)));
+    return hap_read_ms(config, server->line, text);
 }
 
 static json_t *count_of(struct config *config, const struct server *server, const char *name,
                         long otherwise)
 {
     long count = hap_number(server_option(server, name));
-    if (count > PROBES_MAX) {
-        REPORT(config, server->line, IMPORT_HEALTH, "%s is lowered to %d", name, PROBES_MAX);
-    }
-    return json_integer(count > 0 ? MIN(count, (long)PROBES_MAX) : otherwise);
+    return json_integer(import_clamp(config->import, IMPORT_HEALTH, hap_place(config, server->line),
+                                     name, count > 0 ? count : otherwise, 1, PROBES_MAX));
 }
 
 static void put_timing(struct config *config, json_t *check, const struct section *backend,
@@ -175,7 +174,7 @@ static void put_timing(struct config *config, json_t *check, const struct sectio
     put(check, "intervalDown",
         clamped(config, line, MIN(changing, down), INTERVAL_MS_MIN, INTERVAL_MS_MAX));
     long timeout =
-        hap_milliseconds(hap_keep(config, hap_timeout(config, backend, "timeout check")));
+        import_milliseconds(hap_keep(config, hap_timeout(config, backend, "timeout check")));
     put(check, "timeout",
         clamped(config, line, timeout != 0 ? timeout : usual, TIMEOUT_MS_MIN, TIMEOUT_MS_MAX));
     put(check, "rise", count_of(config, server, "rise", 2));

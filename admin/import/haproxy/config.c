@@ -3,11 +3,9 @@
  */
 #include "admin/import/haproxy/config.h"
 
-#include "node/base/mem.h"
 #include "proto/codec/utf8.h"
 
 #include <ctype.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
 enum { LINE_BYTES_MAX = 16384, DEFAULTS_DEPTH_MAX = 8 };
@@ -117,7 +115,18 @@ json_t *hap_duration(struct config *config, const struct line *line, const char 
     if (ms <= 0 || ms > INT32_MAX) {
         return json_string("24d"); /* 0 means no limit */
     }
-    return hap_time(MAX((long)ms, 1L));
+    return import_duration(MAX((long)ms, 1L));
+}
+
+long hap_read_ms(struct config *config, const struct line *line, const char *text)
+{
+    return import_milliseconds(hap_keep(config, hap_duration(config, line, text)));
+}
+
+json_t *hap_timeout(struct config *config, const struct section *section, const char *key)
+{
+    const struct line *line = hap_setting(section, key);
+    return line != NULL ? hap_duration(config, line, word(line, 2)) : NULL;
 }
 
 struct line *hap_setting(const struct section *section, const char *key)

@@ -6,6 +6,7 @@
 #ifndef SKEIN_ADMIN_IMPORT_HAPROXY_CONFIG_H
 #define SKEIN_ADMIN_IMPORT_HAPROXY_CONFIG_H
 
+#include "admin/import/fields.h"
 #include "admin/import/haproxy/haproxy.h"
 #include "admin/import/match.h"
 #include "node/base/port_span.h"
@@ -166,7 +167,6 @@ struct config {
     json_t *certificates;    /* real path to the name of the Certificate */
     json_t *named;           /* the index of hap_section */
     json_t *networks;        /* the index of networks.c */
-    json_t *faults;          /* the results of hap_fault */
     size_t paid_hosts;       /* those that have raised the budget */
     bool compact;            /* the output may have `when`, AddressLists and aliases */
     bool one_table;          /* HTTP routes test the Host, so that hosts need no copies of rules */
@@ -175,9 +175,8 @@ struct config {
     const char *chroot;      /* or "" */
     const char *bind_prefix; /* of unix-bind, or "" */
     bool has_dhe;            /* the global section has Diffie-Hellman parameters */
-
-    bool listener_taken;    /* by an earlier file */
-    struct port_span range; /* of the bind whose TcpRoute is being derived, or all zero */
+    bool listener_taken;     /* by an earlier file */
+    struct port_span range;  /* of the bind whose TcpRoute is being derived, or all zero */
     struct draft draft;
 };
 
@@ -225,8 +224,7 @@ static inline struct import_place hap_place(const struct config *config, const s
 #define hap_number                     draft_number
 
 /* config.c */
-/* A translator takes a word when it gives it its effect, or reports it. These accept a NULL line.
- */
+/* A translator takes a word when it gives it its effect, or reports it. The line may be NULL. */
 const char *hap_take(const struct line *line, size_t idx);
 const struct line *hap_take_all(const struct line *line);
 const char *hap_take_option(const struct line *line, size_t from, const char *name);
@@ -241,7 +239,10 @@ const char *hap_option(const struct line *line, size_t from,
 const char *hap_between(struct config *config, const char *text, const char *head,
                         const char *tail);
 bool hap_is_duration(const char *text);
+/* A duration is a new reference, or NULL. */
 json_t *hap_duration(struct config *config, const struct line *line, const char *text);
+json_t *hap_timeout(struct config *config, const struct section *section, const char *key);
+long hap_read_ms(struct config *config, const struct line *line, const char *text); /* or 0 */
 struct line *hap_setting(const struct section *section, const char *key); /* marks it as used */
 bool hap_is_http(const struct section *section);
 bool hap_applies_http(const struct section *section); /* its HTTP keywords have an effect */
@@ -249,11 +250,6 @@ const char *hap_getenv(struct config *config, const struct line *line, const cha
 void hap_read_environment(struct config *config);
 /* `defaults` carries the defaults sections from one file to the next. */
 bool hap_parse(struct config *config, const struct haproxy_source *source, json_t *defaults);
-
-static inline json_t *hap_time(long ms)
-{
-    return ms % 1000 == 0 ? json_sprintf("%lds", ms / 1000) : json_sprintf("%ldms", ms);
-}
 
 static inline bool hap_is_subdomain_test(const struct test *test)
 {
@@ -287,16 +283,6 @@ bool hap_apply_directive(struct config *config, struct conditionals *state,
 struct list hap_condition(struct config *config, struct section *section, struct line *line,
                           size_t at);
 struct test *hap_test(struct config *config, struct test test);
-
-/* validity.c */
-/* Why a Route, TcpRoute or Backend cannot have these fields, or NULL. Takes the reference. */
-const char *hap_fault(struct config *config, const char *kind, json_t *fields);
-/* Reports a header that Skein lets no route change. `side` is "request" or "response". */
-bool hap_can_edit(struct config *config, const struct line *line, const char *side,
-                  const char *name);
-/* Returns a new duration within the range, and reports a change. */
-json_t *hap_clamped(struct config *config, const struct line *line, enum import_kind kind,
-                    const char *what, long ms, long low, long high);
 
 /* patterns.c */
 bool hap_in_ranges(const json_t *ranges, json_int_t number);

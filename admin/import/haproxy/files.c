@@ -5,8 +5,6 @@
 
 #include "node/tls/tls_cert.h"
 
-#include <stdlib.h>
-
 static json_t *load(struct config *config, const struct line *line, const char *path)
 {
     if (json_object_get(config->files, path) == NULL && config->inputs.read != NULL) {

@@ -45,7 +45,10 @@ static void read_forwardfor(struct config *config, const struct line *line, stru
         if (same(hap_take(line, at), "if-none")) {
             if_none = true;
         } else if (same(word(line, at), "header") && *value != '\0') {
-            both->name = hap_can_edit(config, line, "request", hap_take(line, ++at)) ? value : NULL;
+            both->name = import_can_edit(config->import, hap_place(config, line), "request",
+                                         hap_take(line, ++at))
+                             ? value
+                             : NULL;
         } else if (network != NULL) {
             both->except = both->except != NULL ? both->except : hap_keep(config, json_array());
             (void)json_array_append(both->except, network);
@@ -93,8 +96,6 @@ struct test *hap_forwardfor_exception(struct config *config, const struct sectio
 
 /* ---- compression ---- */
 
-enum { TYPES_MAX = 64 };
-
 static const struct line *compression_line(const struct section *frontend,
                                            const struct section *backend, const char *key,
                                            const char *alias)
@@ -134,8 +135,8 @@ static void put_compression(struct config *config, json_t *spec, const struct se
     size_t unmatchable = 0;
     for (size_t i = 2; *word(line, i) != '\0' && hap_spend(config, 64); i++) {
         const char *type = hap_take(line, i);
-        char *start = hap_printf(config, "%.*s", (int)strcspn(type, ";"),
-                                 type); /* HAProxy compares the start of the type */
+        /* HAProxy compares the start of the type. */
+        char *start = hap_printf(config, "%.*s", (int)strcspn(type, ";"), type);
         if (hap_matches(config, "(?:application|audio|font|image|text|video)/?|[\\w.+*-]+/",
                         start) > 0) {
             start = hap_printf(config, "%.*s/*", (int)strcspn(start, "/"), start);
@@ -144,9 +145,9 @@ static void put_compression(struct config *config, json_t *spec, const struct se
             NOTE(config, line, "the type %s %smatches no response, as in HAProxy", type,
                  strchr(start, ',') != NULL ? "has a comma and " : "");
             unmatchable++;
-        } else if (json_array_size(hap_array(compression, "mimeTypes")) == TYPES_MAX) {
+        } else if (json_array_size(hap_array(compression, "mimeTypes")) == IMPORT_MIME_TYPES_MAX) {
             REPORT(config, line, IMPORT_PROTOCOL, "only the first %d types are compressed",
-                   TYPES_MAX);
+                   IMPORT_MIME_TYPES_MAX);
         } else {
             (void)json_array_append_new(hap_array(compression, "mimeTypes"), json_string(start));
         }
@@ -183,7 +184,7 @@ static void put_timeouts(struct config *config, json_t *spec, const struct secti
     json_t *timeouts = hap_object(spec, "timeouts");
     put(timeouts, "connect", hap_timeout(config, backend, "timeout connect"));
     put(timeouts, "tunnel",
-        json_incref(hap_milliseconds(client) < hap_milliseconds(server) ? client : server));
+        json_incref(import_milliseconds(client) < import_milliseconds(server) ? client : server));
     put(timeouts, "tunnel", hap_timeout(config, backend, "timeout tunnel"));
     put(timeouts, "clientFin", hap_timeout(config, frontend, "timeout client-fin"));
     put(timeouts, "serverFin", hap_timeout(config, backend, "timeout server-fin"));

@@ -34,9 +34,8 @@ struct frontends {
     json_t *loops;       /* stand-in for the name of a Backend to the bind that it leads to */
     json_t *tls_options; /* of ssl-default-bind-options */
     json_t *error_files; /* path to its errorPage, or to null */
-
-    struct list ranges;            /* binds.c: those that are not yet in `ports` */
-    struct list quic;              /* binds.c: the binds for HTTP/3 */
+    struct list ranges;  /* binds.c: those that are not yet in `ports` */
+    struct list quic;    /* binds.c: the binds for HTTP/3 */
     struct port_set *range_starts; /* see hap_plan_range */
     const char *crt_base;
     const char *ca_base;

@@ -189,7 +189,6 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
     config.certificates = hap_keep(&config, json_object());
     config.networks = hap_keep(&config, json_object());
     config.server_defaults = hap_keep(&config, json_object());
-    config.faults = hap_keep(&config, json_object());
     config.named = hap_keep(&config, json_object());
     size_t before = json_array_size(import->objects);
     const struct import counts = *import;

@@ -5,13 +5,12 @@
 
 #include "proto/validate/checks.h"
 
-#include <stdlib.h>
 #include <strings.h>
 
 #define ANY_VALUE   "^ ^.* .* ^.*$ ^(?i).* ^(?i).*$"
 #define WHOLE_VALUE "(.*) ^(.*) ^(.*)$ (.*)$ ^(?i)(.*) ^(?i)(.*)$"
 
-enum { STATUS_MIN = 100, STATUS_MAX = 599, HSTS_S_MAX = 3650 * 86400 };
+enum { STATUS_MIN = 100, STATUS_MAX = 599 };
 
 static bool is_header(const struct rule *rule, const char *name)
 {
@@ -129,22 +128,16 @@ static bool read_location_regsub(struct config *config, struct rule *rule)
 static const char *read_hsts(struct config *config, struct rule *rule, const struct line *line)
 {
     const char *value = rule->format;
-    const char *age = strcasestr(value, "max-age=");
-    if (age == NULL || strchr(value, '%') != NULL || after(word(line, 1), "replace-") != NULL) {
+    if (strcasestr(value, "max-age=") == NULL || strchr(value, '%') != NULL ||
+        after(word(line, 1), "replace-") != NULL) {
         return "Skein can only set this header to a fixed value with max-age";
     }
-    age += strlen("max-age=");
-    long seconds = MIN(strtol(age + (*age == '"'), NULL, 10), (long)INT32_MAX);
     REPORT(
         config, line, IMPORT_APPROXIMATION,
         "Strict-Transport-Security is sent only by routes with TLS; behind a proxy that ends TLS, "
         "set hsts and trustedProxies in Settings");
-    rule->value = hap_keep(
-        config, json_pack("{so sb sb}", "maxAge",
-                          hap_clamped(config, line, IMPORT_HEADERS, "max-age",
-                                      MAX(seconds, 0L) * 1000, 0, HSTS_S_MAX * 1000L),
-                          "includeSubdomains", strcasestr(value, "includeSubDomains") != NULL,
-                          "preload", strcasestr(value, "preload") != NULL));
+    rule->value =
+        hap_keep(config, import_hsts(config->import, hap_place(config, line), value, json_false()));
     return NULL;
 }
 
@@ -180,7 +173,8 @@ const char *hap_read_header(struct config *config, struct rule *rule, const stru
     }
     rule->is_unsent = !stops_upgrades && !rule->has_pattern_name &&
                       !(is_request && is_header(rule, "host")) &&
-                      !hap_can_edit(config, line, is_request ? "request" : "response", rule->name);
+                      !import_can_edit(config->import, hap_place(config, line),
+                                       is_request ? "request" : "response", rule->name);
     if (action < 0) {
         return read_replace(config, rule, line);
     }
@@ -203,9 +197,7 @@ static json_t *statuses_of(struct config *config, const struct list *tests)
             holds = test->subject != STATUS || hap_in_ranges(test->ranges, status) != test->negated;
         }
         if (!holds && first != 0) {
-            (void)json_array_append_new(statuses, first == status - 1
-                                                      ? json_sprintf("%d", first)
-                                                      : json_sprintf("%d-%d", first, status - 1));
+            (void)json_array_append_new(statuses, import_status_range(first, status - 1));
         }
         first = !holds ? 0 : first != 0 ? first : status;
     }

@@ -239,15 +239,13 @@ const struct keyword *hap_bind_keyword(const char *name, bool *ret_has_value)
 size_t hap_fixed_words(const char *first)
 {
     static const char *const by_count[] = {
-        [2] = "acl balance bind ca-base compression cookie crt-base default_backend errorfiles "
-              "filter group "
-              "http-after-response http-check http-request http-response http-send-name-header "
-              "max-age max-object-size mode monitor-uri option process-vary retries source "
-              "ssl-default-bind-ciphers "
-              "ssl-default-bind-ciphersuites ssl-default-bind-curves ssl-default-server-ciphers "
-              "ssl-server-verify "
-              "stats tcp-check total-max-size tune.bufsize tune.http.maxhdr unique-id-format "
-              "unique-id-header user",
+        [2] =
+            "acl balance bind ca-base compression cookie crt-base default_backend errorfiles "
+            "filter group http-after-response http-check http-request http-response "
+            "http-send-name-header max-age max-object-size mode monitor-uri option process-vary "
+            "retries source ssl-default-bind-ciphers ssl-default-bind-ciphersuites "
+            "ssl-default-bind-curves ssl-default-server-ciphers ssl-server-verify stats tcp-check "
+            "total-max-size tune.bufsize tune.http.maxhdr unique-id-format unique-id-header user",
         [3] = "errorfile hold nameserver presetenv server setenv stick tcp-request timeout",
         [4] = "server-template",
     };

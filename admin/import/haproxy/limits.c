@@ -10,12 +10,7 @@
 
 #include <strings.h>
 
-enum {
-    KEY_BYTES_DEFAULT = 32,
-    KEY_BYTES_MAX = 65534,
-    WINDOW_MS_MIN = 100,
-    WINDOW_MS_MAX = 86400000
-};
+enum { KEY_BYTES_DEFAULT = 32, KEY_BYTES_MAX = 65534, WINDOW_MS_MIN = 100 };
 
 /* Whether a rule, a script, a peer or the runtime API can raise a general-purpose counter. */
 static bool can_raise_gpc(struct config *config)
@@ -186,10 +181,10 @@ static const char *put_amount(struct config *config, json_t *limit, const struct
                 bool is_shared =
                     same(word(table, 0), "table") || *hap_option(table, 1, "peers") != '\0';
                 put(limit, "requests", json_integer(amount));
-                long ms = hap_milliseconds(hap_keep(config, hap_duration(config, table, period)));
+                long ms = hap_read_ms(config, table, period);
                 put(limit, "window",
-                    hap_clamped(config, table, IMPORT_LIMITS, "the period", ms, WINDOW_MS_MIN,
-                                WINDOW_MS_MAX));
+                    import_clamp_duration(config->import, IMPORT_LIMITS, hap_place(config, table),
+                                          "the period", ms, WINDOW_MS_MIN, IMPORT_DAY_MS));
                 put(limit, "countRejected", json_true());
                 put(limit, "scope", is_shared ? json_string("Cluster") : NULL);
                 return NULL;
@@ -240,10 +235,8 @@ static const char *check_table(struct config *config, const struct line *table, 
         }
     }
     const char *expiry = hap_option(table, 1, "expire");
-    long lifetime = *expiry != '\0'
-                        ? hap_milliseconds(hap_keep(config, hap_duration(config, table, expiry)))
-                        : 0;
-    if (lifetime > 0 && lifetime < hap_milliseconds(json_object_get(limit, "window"))) {
+    long lifetime = *expiry != '\0' ? hap_read_ms(config, table, expiry) : 0;
+    if (lifetime > 0 && lifetime < import_milliseconds(json_object_get(limit, "window"))) {
         REPORT(config, table, IMPORT_LIMITS,
                "expire is left out: an idle client's count lasts for the whole period");
     }

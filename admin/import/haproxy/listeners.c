@@ -4,8 +4,7 @@
 #include "admin/import/haproxy/frontend.h"
 
 #include "admin/import/haproxy/backend.h"
-
-enum { ADDRESSES_MAX = 16 };
+#include "proto/validate/listener.h"
 
 /* The addresses that no wildcard of the bind covers. */
 static json_t *addresses_of(struct config *config, const struct bind *bind)
@@ -199,9 +198,9 @@ static void claim_addresses(struct config *config, const struct bind *bind, cons
 void hap_open_port(struct frontends *all, struct bind *bind, const char *port)
 {
     claim_addresses(all->config, bind, port);
-    if (json_array_size(addresses_of(all->config, bind)) > ADDRESSES_MAX) {
+    if (json_array_size(addresses_of(all->config, bind)) > LISTENER_ADDRESSES_MAX) {
         LOST(all->config, bind->line, "a port can have %d addresses, so it stays closed",
-             ADDRESSES_MAX);
+             LISTENER_ADDRESSES_MAX);
         return;
     }
     hap_read_peers(all->config, bind);

@@ -221,21 +221,11 @@ static void put_when(struct config *config, json_t *when, struct test test)
     put(put_value_match(config, when, test), "invert", test.negated ? json_true() : NULL);
 }
 
-json_t *hap_header_value(const char *text)
-{
-    text += strspn(text, " \t");
-    size_t len = strlen(text);
-    while (len > 0 && strchr(" \t", text[len - 1]) != NULL) {
-        len--;
-    }
-    return json_stringn(text, len);
-}
-
 static void put_header(struct config *config, json_t *spec, const struct rule *rule)
 {
     json_t *edit = json_copy(rule->value);
     if (rule->format != NULL) {
-        put(edit, "value", hap_header_value(rule->text));
+        put(edit, "value", json_string(draft_trim(hap_printf(config, "%s", rule->text), " \t")));
         /* HAProxy also sends a header whose samples are all missing. */
         if (hap_matches(config,
                         "(?:%\\{(?:query|cert\\.|tls\\.|request\\.(?!target|id|header\\.host\\}))[^"
@@ -308,8 +298,7 @@ static const char *put_effect(const struct view *view, json_t *spec, size_t at, 
         cause = put_location(config, spec, rule);
     } else if (json_object_get(rule->value, "maxAge") != NULL) {
         put(spec, "hsts", view->entry->tls != NULL ? json_incref(rule->value) : NULL);
-        /* Without any certificate, a proxy in front ends TLS, and its clients get the header.
-         */
+        /* Without a certificate, a proxy in front ends TLS, and its clients get the header. */
         if (view->entry->tls == NULL && json_object_size(config->certificates) == 0) {
             REPORT(config, rule->line, IMPORT_HEADERS,
                    "no port has a certificate, so Strict-Transport-Security is not sent; move "
@@ -335,9 +324,9 @@ static const char *put_effect(const struct view *view, json_t *spec, size_t at, 
 
 static const char *fault_of_edits(struct config *config, const json_t *spec)
 {
-    return hap_fault(config, "Route",
-                     json_pack("{sO* sO*}", "headers", value_at(spec, "headers"), "rewrite",
-                               value_at(spec, "rewrite")));
+    return import_fault(config->import, "Route",
+                        json_pack("{sO* sO*}", "headers", value_at(spec, "headers"), "rewrite",
+                                  value_at(spec, "rewrite")));
 }
 
 bool hap_put_effects(const struct view *view, json_t *spec, bool local)
@@ -349,8 +338,8 @@ bool hap_put_effects(const struct view *view, json_t *spec, bool local)
     while (cause == NULL && at < view->count) {
         cause = put_effect(view, spec, at++, local);
     }
-    if (cause == NULL && view->count > 0 &&
-        fault_of_edits(config, spec) != NULL) { /* find its line */
+    /* The edits are added again one by one, to find the line of an error. */
+    if (cause == NULL && view->count > 0 && fault_of_edits(config, spec) != NULL) {
         for (at = 0; cause == NULL && at < view->count && hap_spend(config, 256 * at);) {
             (void)put_effect(view, earlier, at++, local);
             cause = fault_of_edits(config, earlier);

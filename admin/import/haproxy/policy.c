@@ -52,7 +52,6 @@ static json_t *read_users(struct config *config, struct section *userlist,
 bool hap_read_policy(struct config *config, const struct line *line, size_t at, size_t end,
                      struct test *test)
 {
-
     char *rest = hap_printf(config, "%s", word(line, at));
     const char *fetch = strsep(&rest, "(");
     const char *argument = rest != NULL ? hap_between(config, rest, "", ")") : "";
@@ -98,20 +97,6 @@ static bool add_auth(struct config *config, json_t *policies, const struct rule 
             json_equal(value_at(earlier, "basic.users"), value_at(auth, "basic.users")));
 }
 
-static bool has_same_buckets(const json_t *left, const json_t *right)
-{
-    static const char *const fields[] = {"requests", "window", "connections",
-                                         "key",      "header", "group"};
-    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
-        json_t *one = json_object_get(left, fields[i]);
-        json_t *other = json_object_get(right, fields[i]);
-        if (one != other && !json_equal(one, other)) {
-            return false;
-        }
-    }
-    return true;
-}
-
 static bool add_limit(struct config *config, json_t *policies, const struct rule *rule,
                       json_t *limit)
 {
@@ -138,7 +123,8 @@ static bool add_limit(struct config *config, json_t *policies, const struct rule
     json_t *earlier = json_object_get(policies, "rateLimits");
     for (size_t i = 0; i < json_array_size(earlier); i++) {
         json_t *other = json_array_get(earlier, i);
-        if (has_same_buckets(other, limit)) {
+        if (draft_same_fields(&config->draft, other, limit,
+                              "requests window connections key header group")) {
             return json_object_get(other, "exempt") == NULL || json_equal(other, limit);
         }
     }

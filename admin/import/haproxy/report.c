@@ -193,7 +193,6 @@ static void report_essential(struct config *config, const struct line *line,
          row->hint != NULL ? ": " : "", row->hint != NULL ? row->hint : "");
 }
 
-enum { DEFAULT_HEAD_MS = 10000, DEFAULT_KEEP_ALIVE_MS = 300000 }; /* of Settings */
 enum { CAPACITY_MIN = 1000 }; /* a lower maxconn protects the servers, not HAProxy itself */
 
 /* Reports a line in effect whose loss a client could see. Others are left to report_line. */
@@ -201,14 +200,9 @@ static void report_difference(struct config *config, struct line *line, const st
 {
     const char *argument = word(line, 1);
     if (row->kind == IMPORT_TIMEOUTS && hap_is_duration(word(line, 2))) {
-        bool is_idle = same(argument, "http-keep-alive");
-        json_t *time = hap_keep(config, hap_duration(config, line, word(line, 2)));
-        line->used = hap_milliseconds(time) > (is_idle ? DEFAULT_KEEP_ALIVE_MS : DEFAULT_HEAD_MS);
-        if (line->used) {
-            import_need_setting(config->import, hap_place(config, line),
-                                is_idle ? "timeouts.keepAlive" : "timeouts.clientHeader",
-                                text_of(time));
-        }
+        line->used = import_need_timeout(config->import, hap_place(config, line),
+                                         same(argument, "http-keep-alive"),
+                                         hap_duration(config, line, word(line, 2)));
     } else if (same(word(line, 0), "maxconn")) {
         line->used = hap_number(argument) > 0 && hap_number(argument) < CAPACITY_MIN;
         if (line->used) {

@@ -7,12 +7,7 @@
 #include "node/base/socket_path.h"
 #include "proto/validate/acme_dns.h"
 
-enum {
-    NAMESERVERS_MAX = 8,
-    HOLD_MS_DEFAULT = 30000,
-    INTERVAL_MS_MIN = 1000,
-    INTERVAL_MS_MAX = 86400000
-};
+enum { NAMESERVERS_MAX = 8, HOLD_MS_DEFAULT = 30000, INTERVAL_MS_MIN = 1000 };
 
 bool hap_has_name(const struct server *server)
 {
@@ -41,7 +36,7 @@ static long time_of(struct config *config, const struct section *section, const 
                     long otherwise)
 {
     json_t *time = hap_keep(config, hap_timeout(config, section, key));
-    return time != NULL ? hap_milliseconds(time) : otherwise;
+    return time != NULL ? import_milliseconds(time) : otherwise;
 }
 
 /* Returns the Backend's fields, or NULL after reporting why it has none. */
@@ -82,8 +77,8 @@ static json_t *read_section(struct config *config, struct section *section)
         hold = MAX(hold, time_of(config, section, holds[i], HOLD_MS_DEFAULT));
     }
     long interval = MAX(time_of(config, section, "timeout resolve", 0), (long)INTERVAL_MS_MIN);
-    put(fields, "resolveInterval", hap_time(MIN(interval, (long)INTERVAL_MS_MAX)));
-    put(fields, "resolveHold", hap_time(hold));
+    put(fields, "resolveInterval", import_duration(MIN(interval, (long)IMPORT_DAY_MS)));
+    put(fields, "resolveHold", import_duration(hold));
     return fields;
 }
 
@@ -109,9 +104,7 @@ void hap_put_resolvers(struct config *config, json_t *spec, const struct list *s
         if (shared == NULL) {
             shared = fields;
         }
-        json_t *own = json_object_get(fields, "nameservers");
-        json_t *first = json_object_get(shared, "nameservers");
-        if (fields == NULL || (own != first && !json_equal(own, first))) {
+        if (fields == NULL || !draft_same_fields(&config->draft, fields, shared, "nameservers")) {
             REPORT(config, server->line, IMPORT_DNS,
                    "its resolvers %s, so the nodes use /etc/resolv.conf",
                    fields == NULL ? "are missing or not translated"

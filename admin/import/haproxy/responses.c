@@ -10,13 +10,14 @@ json_t *hap_respond(long status)
     return json_pack("{s{si}}", "respond", "status", (int)status);
 }
 
-static void add_header(json_t *spec, const char *name, const char *format, bool always)
+static void add_header(struct config *config, json_t *spec, const char *name, const char *format,
+                       bool always)
 {
+    const char *action = strcasecmp(name, "Cache-Control") == 0 ? "Set" : "Add";
+    const char *value = draft_trim(hap_printf(config, "%s", format), " \t");
     (void)json_array_append_new(hap_array(hap_object(spec, "headers"), "response"),
-                                json_pack("{ss ss so so*}", "action",
-                                          strcasecmp(name, "Cache-Control") == 0 ? "Set" : "Add",
-                                          "name", name, "value", hap_header_value(format), "always",
-                                          always ? json_true() : NULL));
+                                json_pack("{ss ss ss so*}", "action", action, "name", name, "value",
+                                          value, "always", always ? json_true() : NULL));
 }
 
 /* A regsub on the path becomes a rewrite, whose result takes the place of the sample. */
@@ -73,7 +74,7 @@ const char *hap_read_redirect(struct config *config, struct rule *rule, const st
             put(hap_object(rule->value, "redirect"), "status", json_integer(hap_number(operand)));
         } else if (among(option, "set-cookie clear-cookie")) {
             (void)json_object_del(rule->value, "headers");
-            add_header(rule->value, "Set-Cookie",
+            add_header(config, rule->value, "Set-Cookie",
                        hap_printf(config, "%s; path=/;%s", hap_escape(config, operand, '%'),
                                   *option == 'c' ? " Max-Age=0;" : ""),
                        true);
@@ -133,8 +134,8 @@ bool hap_parse_response(struct config *config, json_t *spec, const struct line *
         if (strcasecmp(name, "Content-Type") == 0) {
             put(respond, "contentType", json_string(value));
         } else if (strcasecmp(name, "Content-Length") != 0 && strcasecmp(name, "Connection") != 0 &&
-                   hap_can_edit(config, line, "response", name)) {
-            add_header(spec, name, hap_escape(config, value, '%'), false);
+                   import_can_edit(config->import, hap_place(config, line), "response", name)) {
+            add_header(config, spec, name, hap_escape(config, value, '%'), false);
         }
     }
     (void)strsep(&rest, "\n");
@@ -200,8 +201,8 @@ const char *hap_read_return(struct config *config, const struct section *section
             REPORT(config, line, IMPORT_APPROXIMATION,
                    "hdr %s is left out: the router controls this header", operand);
         } else if (same(option, "hdr")) {
-            if (hap_can_edit(config, line, "response", operand)) {
-                add_header(rule->value, operand, word(line, at), false);
+            if (import_can_edit(config->import, hap_place(config, line), "response", operand)) {
+                add_header(config, rule->value, operand, word(line, at), false);
             }
         } else if (kind == NULL &&
                    among(option,
@@ -237,6 +238,6 @@ json_t *hap_page_of(struct config *config, const struct rule *rule)
     }
     json_t *page = hap_keep(config, json_copy(json_object_get(rule->value, "respond")));
     put(page, "body", json_string(body));
-    return hap_fault(config, "Route", json_pack("{s[O]}", "errorPages", page)) == NULL ? page
-                                                                                       : NULL;
+    json_t *fields = json_pack("{s[O]}", "errorPages", page);
+    return import_fault(config->import, "Route", fields) == NULL ? page : NULL;
 }

@@ -59,9 +59,10 @@ void hap_put_passive_check(struct config *config, json_t *spec, const struct sec
         return;
     }
     /* The server returns after `rise` probes, unless they fail too. */
-    long ms = hap_milliseconds(json_object_get(check, "intervalDown")) * integer_at(check, "rise");
+    long ms =
+        import_milliseconds(json_object_get(check, "intervalDown")) * integer_at(check, "rise");
     json_t *eject =
-        hap_keep(config, hap_time(MIN(MAX(ms, (long)EJECT_MS_MIN), (long)EJECT_MS_MAX)));
+        hap_keep(config, import_duration(MIN(MAX(ms, (long)EJECT_MS_MIN), (long)EJECT_MS_MAX)));
     json_t *passive =
         json_pack("{si sb ss sO sO si}", "failures", (int)limit, "consecutive", true, "window",
                   "1h", "eject", eject, "maxEject", eject, "maxEjectedPercent", 100);
@@ -217,14 +218,14 @@ void hap_put_failover(struct config *config, json_t *spec, const struct section 
         put(spec, "backupOnlyWhenDown", json_true());
     }
     long pause =
-        hap_milliseconds(hap_keep(config, hap_timeout(config, backend, "timeout connect")));
+        import_milliseconds(hap_keep(config, hap_timeout(config, backend, "timeout connect")));
     pause = pause > 0 ? MIN(pause, (long)PAUSE_MS_MAX) : PAUSE_MS_MAX;
     bool leaves = !is_observed && ((is_bound && moves && active > 1 && move == 1) ||
                                    (is_pinned && has_unchecked_name));
     long pauses = is_bound && moves && active > 1 && !leaves ? move - 1 : retries;
     if (retries > 0 || is_bound || is_observed) {
         put(spec, leaves ? "waitForEndpoint" : "waitForRestart",
-            hap_time(MIN(MAX(pauses * pause, 1L), (long)WAIT_MS_MAX)));
+            import_duration(MIN(MAX(pauses * pause, 1L), (long)WAIT_MS_MAX)));
     }
     if (retries <= 0 || (active > 0 && (is_observed || (is_bound && !moves && !leaves)))) {
         put(hap_route_fields(backend), "keepsServer", json_true());

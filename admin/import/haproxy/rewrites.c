@@ -103,9 +103,9 @@ static const char *replace_path(struct config *config, struct rule *rule, const 
     if (rule->action != REWRITE) {
         return NULL; /* a redirect can have any path */
     }
-    return hap_fault(config, "Route",
-                     json_pack("{ss s{s[{ss}]} s{ss}}", "pathForm", "Raw", "match", "paths",
-                               "match", rule->pattern, "rewrite", "replacePath", replacement));
+    return import_fault(config->import, "Route",
+                        json_pack("{ss s{s[{ss}]} s{ss}}", "pathForm", "Raw", "match", "paths",
+                                  "match", rule->pattern, "rewrite", "replacePath", replacement));
 }
 
 /* An expression for the target is applied to the path alone. */

@@ -193,7 +193,8 @@ static void put_unique_id(struct config *config, const struct section *frontend,
 {
     const struct line *header = hap_setting(frontend, "unique-id-header");
     const struct line *format = header != NULL ? hap_setting(frontend, "unique-id-format") : NULL;
-    if (format == NULL || !hap_can_edit(config, header, "request", word(header, 1))) {
+    if (format == NULL ||
+        !import_can_edit(config->import, hap_place(config, header), "request", word(header, 1))) {
         return;
     }
     if (!is_opaque_id(word(format, 1)) || format->variable) {

@@ -57,9 +57,7 @@ static bool put_fallback(const struct walk *walk, const struct state *state, jso
         REPORT(config, state->standby->line, IMPORT_BALANCING,
                "a route has one hash key, so the fallback can choose its server by another one");
     }
-    const json_t *headers = json_object_get(own, "headers");
-    if (headers == json_object_get(other, "headers") ||
-        json_equal(headers, json_object_get(other, "headers"))) {
+    if (draft_same_fields(&config->draft, own, other, "headers")) {
         return true;
     }
     LOST(config, state->standby->line, "both backends must add the same headers");
@@ -120,6 +118,10 @@ static void finish(struct walk *walk, const struct state *state, bool is_excepte
     (void)hap_spend(config, ROUTE_WORK + json_dumpb(spec, NULL, 0, 0));
     struct result *result = hap_new(config, sizeof(*result));
     *result = (struct result){.spec = spec, .line = state->line};
+    if (json_array_size(value_at(spec, "match.headers")) > IMPORT_CONDITIONS_MAX ||
+        json_array_size(value_at(spec, "match.values")) > IMPORT_CONDITIONS_MAX) {
+        result->line = state->tested; /* for the error of the invalid route */
+    }
     hap_push(config, &walk->results, result);
 }
 
@@ -156,7 +158,7 @@ static void refuse(struct walk *walk, struct state *state, const struct rule *ru
     }
 }
 
-/* Fails closed because of a result of hap_fault. */
+/* Fails closed because of a result of import_fault. */
 static void close_rule(struct walk *walk, struct state *state, const struct rule *rule,
                        const char *fault)
 {
@@ -380,7 +382,7 @@ static void apply_response(struct walk *walk, struct state *state, const struct 
         complete = cause == NULL;
     }
     const char *fault = complete && strstr(text_at(redirect, "url"), REWRITTEN_PATH) == NULL
-                            ? hap_fault(config, "Route", json_incref(local))
+                            ? import_fault(config->import, "Route", json_incref(local))
                             : NULL;
     if (fault != NULL) {
         close_rule(walk, state, rule, fault);
@@ -466,8 +468,8 @@ static void apply_server(struct walk *walk, struct state *state, const struct ru
 }
 
 /* Emits the routes of the case in which all these tests hold. */
-static void branch(struct walk *walk, const struct state *state, const struct list *tests,
-                   const char *key)
+static void branch(struct walk *walk, const struct state *state, const struct line *line,
+                   const struct list *tests, const char *key)
 {
     size_t depth = walk->depth;
     if (depth + tests->count > ASSUMED_MAX) {
@@ -492,7 +494,9 @@ static void branch(struct walk *walk, const struct state *state, const struct li
         }
     }
     if (possible) {
-        run(walk, *state);
+        struct state inner = *state;
+        inner.tested = line;
+        run(walk, inner);
     }
     walk->depth = depth;
     put(walk->failed[depth], key, json_true());
@@ -541,13 +545,13 @@ static bool holds(struct walk *walk, const struct state *state, const struct rul
         return false;
     }
     if (open.count > 0) {
-        branch(walk, state, &open, key);
+        branch(walk, state, rule->line, &open, key);
         return false;
     }
     for (size_t i = 0; i < rule->tests.count; i++) {
         const struct test *test = rule->tests.items[i];
         if ((!lists || test->subject != SOURCE) && hap_decide(walk, state, test) == UNDECIDED) {
-            branch(walk, state, &(struct list){&rule->tests.items[i], 1}, test->key);
+            branch(walk, state, rule->line, &(struct list){&rule->tests.items[i], 1}, test->key);
         }
     }
     return true;
@@ -603,7 +607,8 @@ static void check_policies(struct walk *walk, struct state *state, const struct 
     if (walk->host != NULL && !hap_is_http(walk->entry->frontend)) {
         put(fields, "tls", json_pack("{ss}", "termination", "Passthrough"));
     }
-    const char *fault = hap_fault(walk->config, walk->host != NULL ? "Route" : "TcpRoute", fields);
+    const char *fault =
+        import_fault(walk->config->import, walk->host != NULL ? "Route" : "TcpRoute", fields);
     if (fault != NULL) {
         state->policies = NULL;
         close_rule(walk, state, rule, fault);
@@ -756,7 +761,8 @@ static void run(struct walk *walk, struct state state)
     exception = exception != NULL ? hap_resolve(&view, state.line, exception) : NULL;
     enum verdict verdict = exception != NULL ? hap_decide(walk, &state, exception) : NO;
     if (verdict == UNDECIDED) {
-        branch(walk, &state, &(struct list){&exception, 1}, ((struct test *)exception)->key);
+        branch(walk, &state, state.tested, &(struct list){&exception, 1},
+               ((struct test *)exception)->key);
     }
     finish(walk, &state, verdict == YES);
 }

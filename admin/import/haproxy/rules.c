@@ -175,7 +175,6 @@ static void add_rules(struct config *config, struct section *section, struct rul
     for (size_t i = 0; i < any->count && config->draft.budget > 0; i++) {
         const struct list *all = any->items[i];
         struct rule *added = hap_copy_rule(config, &rule);
-
         added->has_alternatives = any->count > 1;
         for (size_t j = 0; j < all->count; j++) {
             const struct test *test = all->items[j];
@@ -356,7 +355,6 @@ static void compile_statistics(struct config *config, struct section *section)
     }
     *rule = (struct rule){.line = line,
                           .origin = section,
-
                           .phase = STATISTICS,
                           .action = DENY,
                           .value = hap_keep(config, hap_respond(403))};
@@ -441,7 +439,6 @@ void hap_compile(struct config *config, struct section *section)
     struct rule *last = hap_new(config, sizeof(*last));
     *last = (struct rule){.line = line != NULL ? line : section->head,
                           .origin = section,
-
                           .phase = SWITCH,
                           .action = USE_BACKEND};
     if (line != NULL || same(word(section->head, 0), "listen")) {

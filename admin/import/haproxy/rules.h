@@ -205,7 +205,6 @@ void hap_put_cache(const struct view *view, json_t *spec);
 /* Sets a route's conditions. Returns the replacement that yields the rewritten path, or NULL. */
 const char *hap_put_match(const struct view *view, json_t *spec, struct test *const *tests,
                           size_t count, bool rewrites);
-json_t *hap_header_value(const char *text); /* without the blanks that a recipient ignores */
 /* Adds the edits, or only those of a local response. Reports one that fails, and returns false. */
 bool hap_put_effects(const struct view *view, json_t *spec, bool local);
 

@@ -5,8 +5,6 @@
 
 #include "node/base/socket_path.h"
 
-#include <stdlib.h>
-
 /* The options of HAProxy 1.5 to 3.2. Those that are translated may still be refused by value. */
 #define FLAGS                                                                                      \
     "check backup disabled ssl check-ssl send-proxy send-proxy-v2 send-proxy-v2-ssl "              \
@@ -35,19 +33,6 @@ void hap_refuse_server(struct config *config, struct server *server, const char 
 {
     LOST(config, server->line, "%s, so the server is disabled", cause);
     server->refused = true;
-}
-
-long hap_milliseconds(const json_t *duration)
-{
-    char *unit = NULL;
-    long count = strtol(text_of(duration), &unit, 10);
-    return count * (*unit == 'm' ? 1 : *unit == 's' ? 1000 : 86400000);
-}
-
-json_t *hap_timeout(struct config *config, const struct section *section, const char *key)
-{
-    const struct line *line = hap_setting(section, key);
-    return line != NULL ? hap_duration(config, line, word(line, 2)) : NULL;
 }
 
 /* ---- options ---- */
@@ -164,10 +149,7 @@ static const char *read_address(struct config *config, struct server *server, co
     }
     if (socket != NULL) {
         server->host = hap_printf(config, SOCKET_SCHEME "%s", socket);
-        REPORT(
-            config, server->line, IMPORT_SETTINGS,
-            "required setting: on each node that has this socket, add %.*s to node.socketFolders",
-            (int)MAX(strrchr(socket, '/') - socket, 1L), socket);
+        import_need_socket(config->import, hap_place(config, server->line), socket);
         return NULL;
     }
     const char *sign = strchr(address, '@');
@@ -313,9 +295,7 @@ static json_t *read_tls(struct config *config, struct server *server)
     } else {
         put(tls, "profile", among(lowest, "SSLv3 TLSv1.0 TLSv1.1") ? json_string("Old") : NULL);
         char *ciphers = hap_printf(config, "%s", server_option(server, "ciphers"));
-        for (char *at = ciphers; (at = strpbrk(at, ", ;")) != NULL;) {
-            *at = ':'; /* OpenSSL accepts all these separators */
-        }
+        (void)draft_replace(ciphers, ", ;", ':'); /* OpenSSL accepts all these separators */
         put(tls, "ciphers", *ciphers != '\0' ? json_string(ciphers) : NULL);
     }
     put_tls_files(config, tls, server);
@@ -382,7 +362,7 @@ json_t *hap_server_transport(struct config *config, const struct section *backen
     put_proxy_protocol(config, spec, server);
     put_protocol(config, spec, backend, server);
     const char *fault =
-        has_member(spec, "tls") ? hap_fault(config, "Backend", json_incref(spec)) : NULL;
+        has_member(spec, "tls") ? import_fault(config->import, "Backend", json_incref(spec)) : NULL;
     if (fault != NULL) {
         hap_refuse_server(config, server, fault);
         put(spec, "tls", json_pack("{ss}", "verify", "CaOnly"));

@@ -41,6 +41,7 @@ struct state {
     struct section *fallback;
     const struct rule *server; /* the use-server rule that applies */
     const struct line *line;   /* that chose the backend or the local response */
+    const struct line *tested; /* whose tests were assumed last */
     json_t *local;             /* the local response */
     size_t effect_count;
     const struct line *applied; /* its other alternatives are skipped */

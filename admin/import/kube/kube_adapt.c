@@ -7,10 +7,9 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
+#include "admin/import/fields.h"
 #include "node/base/url.h"
 #include "proto/validate/checks.h"
-
-#include <ctype.h>
 
 enum { ITEMS_TRIED_MAX = 128 }; /* twice the longest list that a Route accepts */
 
@@ -60,12 +59,7 @@ const char *kube_escape_path(struct kube *kube, const char *text)
 
 const char *kube_trim(struct kube *kube, const char *text)
 {
-    text += strspn(text, " \t\r\n");
-    size_t len = strlen(text);
-    while (len > 0 && isspace((unsigned char)text[len - 1])) {
-        len--;
-    }
-    return kube_prefix(kube, text, len);
+    return draft_trim(unconst(kube_printf(kube, "%s", text)), " \t\r\n\v\f");
 }
 
 json_t *kube_parse_hsts(const char *value)
@@ -168,15 +162,11 @@ static bool accepts(const struct source *source, const char *field, json_t *valu
             return false;
         }
     }
-    struct source quiet = *source;
-    quiet.quiet = true;
     json_t *trial = json_pack("{ss s[{ss}]}", "host", "*", "to", "backend", "trial");
     kube_set(trial, "cors.allowOrigins", after(field, "cors.") ? json_pack("[s]", "*") : NULL);
     kube_set(trial, field, json_incref(value));
-    json_t *document = import_object("Route", "default", "trial", trial);
-    bool is_valid = kube_validate(&quiet, document);
-    json_decref(document);
-    return is_valid;
+    json_t *document = kube_keep(source->kube, import_object("Route", "default", "trial", trial));
+    return kube_keep(source->kube, import_first_fault(document)) == NULL;
 }
 
 static void adapt_optional_field(struct source *source, const char *field, json_t *spec)

@@ -4,6 +4,7 @@
  */
 #include "admin/import/kube/kube_policy.h"
 
+#include "admin/import/fields.h"
 #include "proto/codec/json.h"
 #include "proto/codec/near.h"
 #include "proto/fault.h"
@@ -30,13 +31,8 @@ static bool is_valid_with_others(const json_t *spec)
 
 const char *policy_spec_error(struct kube *kube, const char *kind, json_t *spec)
 {
-    struct faults faults;
-    faults_init(&faults);
-    import_validate(kube_document(kube, kind, "any", "any", spec), &faults);
-    const struct fault *first = faults.count > 0 ? faults.items : NULL;
-    const char *text = first != NULL ? kube_printf(kube, "%s: %s", first->path, first->text) : NULL;
-    faults_deinit(&faults);
-    return text;
+    json_t *fault = import_first_fault(kube_document(kube, kind, "any", "any", spec));
+    return json_string_value(kube_keep(kube, fault));
 }
 
 /* ---- access rules ---- */

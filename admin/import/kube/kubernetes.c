@@ -3,6 +3,7 @@
  */
 #include "admin/import/kube/kube_internal.h"
 
+#include "admin/import/fields.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
 #include "proto/codec/manifest.h"
@@ -200,11 +201,9 @@ static bool report_unknown_kind(struct source *source)
 
 static void read_settings(struct source *source)
 {
-    struct faults faults;
-    faults_init(&faults);
-    import_validate(source->object, &faults);
-    if (faults.count > 0) {
-        kube_report(source, KUBE_ERROR, NULL, "%s: %s", faults.items[0].path, faults.items[0].text);
+    const json_t *fault = kube_keep(source->kube, import_first_fault(source->object));
+    if (fault != NULL) {
+        kube_report(source, KUBE_ERROR, NULL, "%s", text_of(fault));
     } else {
         kube_model_set_timeouts(source->kube, value_at(source->object, "spec.timeouts"));
         struct import *import = source->kube->import;
@@ -215,7 +214,6 @@ static void read_settings(struct source *source)
                     "apply them separately",
                     source->name);
     }
-    faults_deinit(&faults);
 }
 
 static bool index_object(struct source *source)

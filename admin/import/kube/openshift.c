@@ -48,9 +48,7 @@ static const char *route_host(struct source *source)
     if (*host == '\0' && domain != NULL) {
         char label[IMPORT_NAME_SIZE * 5];
         (void)snprintf(label, sizeof(label), "%s-%s", source->name, source->namespace_);
-        for (char *dot = label; (dot = strchr(dot, '.')) != NULL;) {
-            *dot = '-';
-        }
+        (void)draft_replace(label, ".", '-');
         host = kube_printf(kube, "%s.%s", text_or(text_of(subdomain), label), domain);
     }
     const json_t *status = json_array_get(value_at(source->object, "status.ingress"), 0);

@@ -21,9 +21,8 @@ static json_t *read_basic(struct walk *walk, const struct nginx_directive *at, c
     } else {
         NOTE(config, at, "the manifest contains password hashes");
     }
-    char *shown = TEXT(config, "%s", realm);
-    for (char *byte = shown; (byte = strpbrk(byte, "\"\\\n")) != NULL;) {
-        *byte = '\'';
+    const char *shown = draft_replace(TEXT(config, "%s", realm), "\"\\\n", '\'');
+    if (!same(shown, realm)) {
         DIFFERS(config, IMPORT_HEADERS, at, "the realm has ' for each \", \\ and line break");
     }
     return json_pack("{ss ss sb}", "users", users, "realm", shown, "keepAuthorization", true);
@@ -147,7 +146,6 @@ static void read_rate(struct walk *walk, const struct nginx_directive *at,
     long extra = ngx_limit_size(at);
     bool delays = ngx_option(at, "delay=") != NULL;
     long undelayed = delays ? draft_number(ngx_option(at, "delay=")) : 0;
-
     if (requests < 1 || extra < 0 || undelayed < 0 || !among(rate + digits, " r/s r/m")) {
         PROBLEM(walk, at, "the rate or a parameter of limit_req is invalid");
     }

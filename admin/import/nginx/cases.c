@@ -8,7 +8,7 @@
 #include <ctype.h>
 #include <strings.h>
 
-enum { STEPS_MAX = 16, VALUES_MAX = 16, OUTCOMES_MAX = 128, CASE_WORK = 4096 };
+enum { STEPS_MAX = 16, OUTCOMES_MAX = 128, CASE_WORK = 4096 };
 enum { HOST_ROUTES_MAX = 32768 }; /* as in a cluster */
 enum verdict { NO, YES, ASSUMED };
 
@@ -554,7 +554,7 @@ static json_t *build_when(struct config *config, struct list choices, bool exclu
         }
     }
     put(when, "clients", clients != NULL ? ngx_network_field(config, clients) : NULL);
-    return json_array_size(json_object_get(when, "values")) <= VALUES_MAX ? when : NULL;
+    return json_array_size(json_object_get(when, "values")) <= IMPORT_CONDITIONS_MAX ? when : NULL;
 }
 
 static void add_header_value(struct config *config, struct list *values, const char *text,
@@ -682,26 +682,14 @@ static struct leaf *run_case(struct config *config, const struct socket *socket,
     return leaf;
 }
 
-bool ngx_have_same_fields(struct config *config, const json_t *one, const json_t *other,
-                          const char *paths)
-{
-    bool equal = true;
-    for (char *rest = TEXT(config, "%s", paths); rest != NULL && equal;) {
-        const char *path = strsep(&rest, " ");
-        equal = value_at(one, path) == value_at(other, path) ||
-                json_equal(value_at(one, path), value_at(other, path));
-    }
-    return equal;
-}
-
 static bool treat_alike(struct config *config, const struct leaf *one, const struct leaf *other)
 {
     if (IS_NAMED(config) && one->server != other->server) {
         return false; /* the default routes of another import can come between them */
     }
     bool has_same_path =
-        IS_NAMED(config) && ngx_have_same_fields(config, one->match, other->match,
-                                                 "path pathType pathForm match.paths");
+        IS_NAMED(config) && draft_same_fields(&config->draft, one->match, other->match,
+                                              "path pathType pathForm match.paths");
     return (has_same_path || (!one->reads_path && !other->reads_path)) && !one->reads_values &&
            !other->reads_values && same(one->cache_key, other->cache_key) &&
            json_equal(one->result.spec, other->result.spec);

@@ -6,6 +6,7 @@
 #ifndef SKEIN_ADMIN_IMPORT_NGINX_CONFIG_H
 #define SKEIN_ADMIN_IMPORT_NGINX_CONFIG_H
 
+#include "admin/import/fields.h"
 #include "admin/import/match.h"
 #include "admin/import/nginx/syntax.h"
 #include "node/base/cidr.h"
@@ -68,8 +69,8 @@ struct socket {
     const struct nginx_directive *ipv6; /* the listen that adds IPv6 to "*", or NULL */
     struct scope *default_server;
     json_t *hosts; /* the hosts of Routes, to their servers */
-    json_t *
-        certified; /* further hosts, to the server with a name_pattern whose certificate they get */
+    /* Further hosts, to the server with a name_pattern whose certificate they get. */
+    json_t *certified;
     json_t *ignored;      /* its keys are names that no later server can have */
     struct list patterns; /* struct name_pattern, in the order of precedence */
     const char *listener;
@@ -98,7 +99,6 @@ struct config {
     struct nginx_remainder remainder;
     struct list targets; /* the URIs of all internal redirects and subrequests */
     json_t *patterns;    /* text to struct pattern */
-    json_t *faults;      /* a field and its value, to their error or "" */
     json_t *tls_ports;   /* its keys are the ports of the TLS listeners */
     struct regex_scratch *scratch;
     size_t listeners;
@@ -145,20 +145,14 @@ bool ngx_check_directive(struct config *config, struct scope *scope,
 /* Reports each option that has no effect. Returns false if one of them may restrict access. */
 bool ngx_check_words(struct config *config, const struct nginx_directive *directive);
 
-/* checks.c: these report with `kind` what Skein's validation would refuse. */
-/* `field` is the path of the value in a Route's spec. With IMPORT_ERROR, the caller must refuse the
- * requests. */
+/* checks.c: these report with `kind` what a Route cannot have as `field`, which is a path. With
+ * IMPORT_ERROR, the caller must refuse the requests. */
 bool ngx_is_valid(struct config *config, enum import_kind kind, const struct nginx_directive *at,
                   const char *field, json_t *value);
 /* Appends an item to a list for that field, which can have `most`. Takes the reference. */
 bool ngx_add_item(struct config *config, enum import_kind kind, const struct nginx_directive *at,
                   const char *field, json_t *list, size_t most, json_t *item);
 const char *ngx_one_line(struct config *config, const char *value); /* of a header */
-long long ngx_clamp(struct config *config, enum import_kind kind, const struct nginx_directive *at,
-                    long long value, long long least, long long most);
-json_t *ngx_clamp_duration(struct config *config, enum import_kind kind,
-                           const struct nginx_directive *at, long long ms, const char *least,
-                           const char *most);
 
 /* parse.c */
 json_t *ngx_duration(long long ms);
@@ -212,7 +206,6 @@ bool ngx_put_address_rules(struct config *config, json_t *spec, struct address_r
 bool ngx_has_unix_socket(struct config *config, const struct scope *scope, const char *target);
 /* Records the health_check of a location, which applies to every use of its upstream. */
 void ngx_define_health_check(struct config *config, const struct scope *location);
-void ngx_note_socket(struct config *config, const struct nginx_directive *at, const char *path);
 /* The hash directive of the upstream, if its key needs the route's hashKey. Otherwise NULL. */
 const struct nginx_directive *ngx_find_hash_key(struct config *config, const struct scope *scope,
                                                 const char *target);

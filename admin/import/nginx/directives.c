@@ -150,8 +150,8 @@ static const struct row {
 };
 
 /*
- * The options of directives, also of those in an upstream block. A directive that is not here has
- * only operands, which its row counts, or a list whose translator takes every item.
+ * The options of directives, also of those in an upstream block. A directive that is read and can
+ * have a variable number of words must have a row here, which test_import_nginx_words.py checks.
  */
 static const struct grammar {
     const char *names;
@@ -195,6 +195,14 @@ static const struct grammar {
     {"proxy_request_buffering brotli zstd gunzip override_charset proxy_force_ranges", 1,
      IMPORT_ARGUMENT, "[Oo][Nn] [Oo][Ff][Ff]", NULL},
     {"*_next_upstream_tries proxy_cache_min_uses", 1, IMPORT_ARGUMENT, "[0-9]*", NULL},
+    /* The translators of these lists and forms take or refuse every word themselves. */
+    {"geo location if limit_except server_name return set_escape_uri rewrite stub_status try_files "
+     "valid_referers expires add_header error_page proxy_cache_bypass proxy_no_cache "
+     "proxy_redirect proxy_cookie_path proxy_cookie_domain proxy_cookie_flags index gzip_types "
+     "charset_types brotli_types zstd_types sub_filter ssi add_before_body add_after_body "
+     "add_trailer source_charset more_set_headers more_clear_headers more_set_input_headers "
+     "more_clear_input_headers",
+     1, IMPORT_ERROR, "*", NULL},
 };
 
 /* Returns what is wrong with the arguments, or NULL. */
@@ -251,7 +259,6 @@ static const char *check_arguments(const struct row *row, const struct nginx_dir
 }
 
 enum { DEFAULT_HEAD_BYTES = 32768, DEFAULT_TARGET_BYTES = 8192 };
-enum { DEFAULT_HEAD_MS = 10000, DEFAULT_KEEP_ALIVE_MS = 300000 };
 
 /* Skein limits the request's head for all routes together, in Settings. */
 static void need_header_limits(struct config *config, const struct nginx_directive *directive)
@@ -274,16 +281,6 @@ static void need_header_limits(struct config *config, const struct nginx_directi
     if (line > DEFAULT_TARGET_BYTES) {
         import_need_setting(config->import, directive->place, "limits.uriBytes",
                             TEXT(config, "%lld", MIN(line, IMPORT_HEAD_BYTES_MAX)));
-    }
-}
-
-static void need_timeout(struct config *config, const struct nginx_directive *directive,
-                         const char *field, long long usual_ms)
-{
-    long long ms = ngx_milliseconds(WORD(directive, 1));
-    if (ms > usual_ms) {
-        import_need_setting(config->import, directive->place, field,
-                            text_of(KEEP(config, ngx_duration(ms))));
     }
 }
 
@@ -346,10 +343,10 @@ bool ngx_check_directive(struct config *config, struct scope *scope,
         if (is_left_out && !same(WORD(directive, 1), "off")) {
             DIFFERS(config, IMPORT_TUNING, directive, "%s is left out", name);
         }
-        if (among(name, "client_header_timeout ssl_handshake_timeout")) {
-            need_timeout(config, directive, "timeouts.clientHeader", DEFAULT_HEAD_MS);
-        } else if (same(name, "keepalive_timeout")) {
-            need_timeout(config, directive, "timeouts.keepAlive", DEFAULT_KEEP_ALIVE_MS);
+        if (among(name, "client_header_timeout ssl_handshake_timeout keepalive_timeout")) {
+            (void)import_need_timeout(config->import, directive->place,
+                                      same(name, "keepalive_timeout"),
+                                      ngx_duration(ngx_milliseconds(WORD(directive, 1))));
         }
         if (row->kind == MISSING && !among(WORD(directive, 1), "0 0s")) {
             DIFFERS(config, IMPORT_LIMITS, directive,

@@ -154,7 +154,6 @@ void import_nginx(struct import *import, const struct nginx_source *sources, siz
     draft_init(&config.draft, bytes);
     config.draft.budget += EXTRA_WORK;
     config.patterns = KEEP(&config, json_object());
-    config.faults = KEEP(&config, json_object());
     config.tls_ports = KEEP(&config, json_object());
     size_t before = json_array_size(import->objects);
     const struct nginx_directive *top = nginx_load(import, &config.draft, sources, count);

@@ -368,11 +368,11 @@ static bool put_fallback(struct walk *walk, const struct nginx_directive *pass,
     walk->scope = target;
     ngx_put_proxy(walk, other, specs[1]);
     walk->scope = own;
-    if (!ngx_have_same_fields(walk->config, specs[0], specs[1],
-                              "rewrite.host " NGINX_TARGET_FIELDS " headers.request")) {
+    if (!draft_same_fields(&walk->config->draft, specs[0], specs[1],
+                           "rewrite.host " NGINX_TARGET_FIELDS " headers.request")) {
         return false;
     }
-    if (ngx_have_same_fields(walk->config, specs[0], specs[1], "to")) {
+    if (draft_same_fields(&walk->config->draft, specs[0], specs[1], "to")) {
         return true; /* the request has tried every endpoint of that Backend */
     }
     put(walk->spec, "fallback", json_incref(json_array_get(json_object_get(specs[1], "to"), 0)));

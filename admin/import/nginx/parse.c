@@ -235,7 +235,6 @@ struct nginx_directive *nginx_parse_snippet(struct draft *draft, const char *tex
  */
 
 static const long long SECOND_MS = 1000;
-static const long long DAY_MS = 86400000;
 
 long long ngx_milliseconds(const char *text)
 {
@@ -290,8 +289,7 @@ const char *nginx_split_header(const char *text, size_t *ret_name_len)
 
 json_t *ngx_duration(long long ms)
 {
-    ms = MAX(MIN(ms, 24 * DAY_MS), 1);
-    return ms % SECOND_MS == 0 ? json_sprintf("%llds", ms / SECOND_MS) : json_sprintf("%lldms", ms);
+    return import_duration(MAX(MIN(ms, 24LL * IMPORT_DAY_MS), 1));
 }
 
 const char *ngx_option(const struct nginx_directive *directive, const char *prefix)

@@ -145,13 +145,9 @@ void ngx_add_request_edit(struct walk *walk, const struct nginx_directive *at, j
                           json_t *edit)
 {
     struct config *config = walk->config;
-    json_t *probe =
-        KEEP(config, json_pack("[O]", draft_pick(&config->draft, edit, "name namePattern")));
-    put(json_array_get(probe, 0), "action", json_string("Delete"));
-    enum import_kind kind = json_object_get(edit, "name") != NULL ? IMPORT_HEADERS : IMPORT_ERROR;
-    if (!ngx_is_valid(config, kind, at, "headers.request", probe)) {
+    const char *name = json_string_value(json_object_get(edit, "name"));
+    if (name != NULL && !import_can_edit(config->import, at->place, "request", name)) {
         json_decref(edit);
-        ngx_set_problem(walk, at, kind == IMPORT_ERROR ? "" : NULL);
     } else if (!ngx_add_item(config, IMPORT_ERROR, at, "headers.request", edits, EDITS_MAX, edit)) {
         ngx_set_problem(walk, at, "");
     }
@@ -271,10 +267,8 @@ static struct list unescape(struct walk *walk, struct list value, bool is_query)
     for (size_t i = 0; i < value.count; i++) {
         const struct part *part = value.items[i];
         if (part->kind == LITERAL) {
-            char *text = TEXT(walk->config, "%s", part->text);
-            for (char *at = text; is_query && (at = strchr(at, '+')) != NULL;) {
-                *at = ' ';
-            }
+            char *text =
+                draft_replace(TEXT(walk->config, "%s", part->text), is_query ? "+" : "", ' ');
             part = ngx_part(walk, LITERAL, ngx_unescape(walk->config, text));
         }
         void *item = unconst(part);
@@ -634,8 +628,7 @@ void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t
         put(spec, "dropUnusualHeaders", json_true());
     }
     const char *connect = setting_name(walk, to, "connect_timeout");
-    /* One timeout stands for both. The default for sending must not hide a short one for reading.
-     */
+    /* One timeout stands for both. The default for sending must not hide a short read timeout. */
     const char *read = setting_name(walk, to, "read_timeout");
     const char *send = setting_name(walk, to, "send_timeout");
     json_t *server = ngx_timeout(scope, read, ngx_setting(scope, send) != NULL ? send : read);
@@ -686,7 +679,6 @@ void ngx_put_subrequest(struct walk *walk, const struct nginx_directive *pass, j
     struct destination to = read_destination(walk, pass);
     json_t *edits = KEEP(walk->config, json_array());
     bool upgrades = false;
-
     put(forward, "backend",
         json_string(emit_backend(walk, pass, to, KEEP(walk->config, json_object()))));
     const char *path = ngx_render(walk, pass, to.uri, AS_CONSTANT);

@@ -215,7 +215,7 @@ static const char *emit_remainder(struct walk *walk)
         put(spec, "proxyProtocol", json_string("V1"));
     }
     if (socket != NULL) {
-        ngx_note_socket(config, walk->server->directive, socket);
+        import_need_socket(config->import, walk->server->directive->place, socket);
     } else if (tls != walk->socket->tls || port != walk->socket->port) {
         NOTE(config, walk->server->directive,
              "the remaining nginx must serve this server on port %ld, %s TLS", port,

@@ -4,10 +4,9 @@
 #include "admin/import/nginx/syntax.h"
 #include "admin/import/nginx/walk.h"
 
-#include <stdlib.h>
 #include <strings.h>
 
-enum { CLOSE_STATUS = 444, METHODS_MAX = 16, TYPES_MAX = 64, HSTS_SECONDS_MAX = 3650 * 86400 };
+enum { CLOSE_STATUS = 444, METHODS_MAX = 16 };
 
 /* The statuses to which add_header without `always`, and expires, apply. */
 static json_t *usual_statuses(void)
@@ -163,7 +162,7 @@ static void put_compression(struct walk *walk, json_t *spec)
         for (size_t i = 1; *type != '\0'; type = ngx_lower(config, WORD(types, i++))) {
             if (json_object_get(seen, type) == NULL && strchr(type, '/') != NULL) {
                 (void)ngx_add_item(config, IMPORT_PROTOCOL, at, "compression.mimeTypes",
-                                   draft_array(compression, "mimeTypes"), TYPES_MAX,
+                                   draft_array(compression, "mimeTypes"), IMPORT_MIME_TYPES_MAX,
                                    json_string(type));
                 put(seen, type, json_true());
             }
@@ -206,19 +205,11 @@ static void put_charset(struct walk *walk, json_t *spec)
 static void put_hsts(struct walk *walk, json_t *spec, const struct nginx_directive *at,
                      const char *value)
 {
-    const char *text = ngx_lower(walk->config, value);
-    const char *age = strstr(text, "max-age=");
-    if (age == NULL) {
+    if (strcasestr(value, "max-age=") == NULL) {
         DIFFERS(walk->config, IMPORT_APPROXIMATION, at,
                 "the header is left out: browsers ignore it without max-age");
     } else if (walk->socket->tls) {
-        long long seconds =
-            strtoll(age + strlen("max-age=") + (age[strlen("max-age=")] == '"'), NULL, 10);
-        seconds = ngx_clamp(walk->config, IMPORT_HEADERS, at, seconds, 0, HSTS_SECONDS_MAX);
-        put(spec, "hsts",
-            json_pack("{so so* so*}", "maxAge", json_sprintf("%llds", seconds), "includeSubdomains",
-                      strstr(text, "includesubdomains") != NULL ? json_true() : NULL, "preload",
-                      strstr(text, "preload") != NULL ? json_true() : NULL));
+        put(spec, "hsts", import_hsts(walk->config->import, at->place, value, NULL));
     } else {
         DIFFERS(
             walk->config, IMPORT_HEADERS, at,
@@ -298,9 +289,7 @@ static const char *value_if_absent(struct walk *walk, const struct nginx_directi
     const struct nginx_directive *map =
         draft_find(walk->scope->definitions, ngx_lower(config, WORD(at, 2)));
     char *subject = ngx_lower(config, TEXT(config, "$upstream_http_%s", WORD(at, 1)));
-    for (char *dash = subject; (dash = strchr(dash, '-')) != NULL;) {
-        *dash = '_';
-    }
+    (void)draft_replace(subject, "-", '_');
     const char *value = NULL;
     bool fits = same(WORD(map, 0), "map") && same(ngx_lower(config, WORD(map, 1)), subject);
     for (size_t i = 0; fits && i < map->children.count; i++) {
@@ -336,7 +325,6 @@ static const char *evaluate_header(struct walk *walk, const void *ctx)
 static void put_header(struct walk *walk, json_t *spec, struct added_header header, size_t later)
 {
     const struct nginx_directive *at = header.at;
-
     const char *name = ngx_lower(walk->config, WORD(at, 1));
     if (among(name, NGINX_FRAMING_HEADERS " alt-svc")) {
         return;
@@ -386,9 +374,7 @@ static bool put_header_by_status(struct walk *walk, json_t *spec, struct added_h
         }
         if (!same(value, current) && *current != '\0') {
             (void)json_array_append_new(draft_array(ranges, current),
-                                        first == status - 1
-                                            ? json_sprintf("%d", first)
-                                            : json_sprintf("%d-%d", first, status - 1));
+                                        import_status_range(first, status - 1));
         }
         first = same(value, current) ? first : status;
         current = value;

@@ -267,7 +267,6 @@ bool ngx_put_peers(struct config *config, const struct socket *socket, const str
                 (server->context == IN_STREAM_SERVER ||
                  same(ngx_value(server, "real_ip_header", ""), "proxy_protocol"));
     put(spec, "proxyProtocol", socket->proxy_protocol ? json_true() : NULL);
-
     for (size_t i = 0; used && i < trusted.count; i++) {
         const struct nginx_directive *directive = trusted.items[i];
         struct cidr network;

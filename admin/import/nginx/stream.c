@@ -21,15 +21,18 @@ static void put_flows(struct walk *walk, json_t *spec)
     }
     (void)json_object_del(spec, "rateLimits");
     put(spec, "limits", json_object_size(limits) > 0 ? json_incref(limits) : NULL);
+    const struct nginx_directive *idle = ngx_setting(server, "proxy_timeout");
     put(spec, "idleTimeout",
-        ngx_clamp_duration(walk->config, IMPORT_TIMEOUTS, ngx_setting(server, "proxy_timeout"),
-                           ngx_milliseconds(ngx_value(server, "proxy_timeout", "10m")), "100ms",
-                           "1d"));
+        import_clamp_duration(walk->config->import, IMPORT_TIMEOUTS,
+                              (idle != NULL ? idle : walk->at)->place, "proxy_timeout",
+                              ngx_milliseconds(ngx_value(server, "proxy_timeout", "10m")), 100,
+                              IMPORT_DAY_MS));
     const struct nginx_directive *responses = ngx_setting(server, "proxy_responses");
     if (responses != NULL) {
         put(spec, "responses",
-            json_integer(ngx_clamp(walk->config, IMPORT_LIMITS, responses,
-                                   draft_number(WORD(responses, 1)), 0, 1000)));
+            json_integer(import_clamp(walk->config->import, IMPORT_LIMITS, responses->place,
+                                      "proxy_responses", draft_number(WORD(responses, 1)), 0,
+                                      1000)));
     }
     if (ngx_is_on(server, "proxy_protocol", false) || ngx_is_on(server, "proxy_ssl", false)) {
         PROBLEM(walk, walk->socket->directive, "UDP has no proxy_protocol and no proxy_ssl");

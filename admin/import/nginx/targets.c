@@ -4,14 +4,11 @@
 #include "admin/import/nginx/walk.h"
 
 #include "proto/validate/checks.h"
+#include "proto/validate/route_auth.h"
 
 #include <stdlib.h>
 
-enum {
-    WHOLE = 10000,
-    PERCENT = 100,
-    MIRRORS_MAX = 4
-}; /* nginx counts in hundredths of a percent */
+enum { WHOLE = 10000, PERCENT = 100 }; /* nginx counts in hundredths of a percent */
 
 /* Returns the split_clients that a text reads, directly or as the subject of a map, or NULL. */
 static const struct nginx_directive *find_split(struct walk *walk, const char *text, bool in_map)
@@ -38,7 +35,6 @@ static json_t *read_weights(struct walk *walk, const struct nginx_directive *spl
 {
     json_t *shares = KEEP(walk->config, json_object());
     json_int_t left = WHOLE;
-
     bool is_round = true;
     bool is_exact = true;
     for (size_t i = 0; i < split->children.count && left > 0; i++) {
@@ -56,7 +52,6 @@ static json_t *read_weights(struct walk *walk, const struct nginx_directive *spl
         left -= share;
         share += json_integer_value(json_object_get(shares, WORD(entry, 1)));
         put(shares, WORD(entry, 1), json_integer(share));
-
         is_round &= share % PERCENT == 0;
         is_exact &= share % (PERCENT / 2) == 0;
     }
@@ -87,7 +82,7 @@ static void add_target(struct config *config, json_t *targets, const json_t *spe
     put(target, "headers", json_incref(json_object_get(spec, "headers")));
     for (size_t i = 0; i < json_array_size(targets); i++) {
         json_t *other = json_array_get(targets, i);
-        if (ngx_have_same_fields(config, target, other, "backend rewrite headers")) {
+        if (draft_same_fields(&config->draft, target, other, "backend rewrite headers")) {
             put(other, "weight", json_integer(integer_at(other, "weight") + weight));
             return;
         }
@@ -114,14 +109,13 @@ static void put_shares(struct walk *walk, const struct nginx_directive *pass,
         ngx_put_proxy(walk, pass, spec);
         walk->variables = variables;
         first = first != NULL ? first : spec;
-        has_same_headers &= ngx_have_same_fields(config, first, spec, "headers");
-        if (!ngx_have_same_fields(config, first, spec,
-                                  NGINX_TARGET_FIELDS
-                                  " hsts sticky hashKey upgrades rewrite.location "
-                                  "rewrite.cookiePath rewrite.cookieDomain")) {
+        has_same_headers &= draft_same_fields(&config->draft, first, spec, "headers");
+        if (!draft_same_fields(&config->draft, first, spec,
+                               NGINX_TARGET_FIELDS " hsts sticky hashKey upgrades rewrite.location "
+                                                   "rewrite.cookiePath rewrite.cookieDomain")) {
             PROBLEM(walk, pass,
                     "the shares of split_clients can differ only in their upstream and headers");
-        } else if (!ngx_have_same_fields(config, first, spec, "retries")) {
+        } else if (!draft_same_fields(&config->draft, first, spec, "retries")) {
             DIFFERS(config, IMPORT_RETRIES, pass, "all shares are retried as often as the first");
         }
         add_target(config, targets, spec, json_integer_value(json_object_iter_value(at)));
@@ -177,21 +171,22 @@ static void put_mirror(struct walk *walk, const struct nginx_directive *at)
         walk->scope = outer.scope;
         walk->at = outer.at;
     }
-    if (!is_plain || !ngx_have_same_fields(config, walk->spec, copy, NGINX_TARGET_FIELDS) ||
+    if (!is_plain || !draft_same_fields(&config->draft, walk->spec, copy, NGINX_TARGET_FIELDS) ||
         !has_all(value_at(walk->spec, "headers.request"), value_at(copy, "headers.request"))) {
         PROBLEM(walk, at,
                 "mirror needs a location with proxy_pass HOST$request_uri that sends the same "
                 "path, headers and body as the request's own");
         return;
     }
-    if (!ngx_have_same_fields(config, walk->spec, copy, "rewrite.host headers.request")) {
+    if (!draft_same_fields(&config->draft, walk->spec, copy, "rewrite.host headers.request")) {
         DIFFERS(config, IMPORT_HEADERS, at,
                 "a copy has the Host and all headers that the endpoint gets");
     }
     DIFFERS(config, IMPORT_APPROXIMATION, at, "a request with a body above 1 MiB is not copied");
     if (walk->problem == NULL &&
         !ngx_add_item(config, IMPORT_ERROR, at, "mirrors", draft_array(walk->spec, "mirrors"),
-                      MIRRORS_MAX, json_incref(json_array_get(json_object_get(copy, "to"), 0)))) {
+                      ROUTE_MIRRORS_MAX,
+                      json_incref(json_array_get(json_object_get(copy, "to"), 0)))) {
         ngx_set_problem(walk, at, "");
     }
 }

@@ -175,9 +175,7 @@ static void put_backend_options(struct config *config, const struct scope *scope
     char *ciphers =
         TEXT(config, "%s", ngx_value(scope, TEXT(config, "%s_ssl_ciphers", module), ""));
     put_profile(tls, ngx_setting(scope, TEXT(config, "%s_ssl_protocols", module)), ciphers);
-    for (char *at = ciphers; (at = strpbrk(at, ", ;")) != NULL;) {
-        *at = ':';
-    }
+    (void)draft_replace(ciphers, ", ;", ':');
     if (*ciphers != '\0' && !text_at_is(tls, "profile", "Modern")) {
         put(tls, "ciphers", json_string(ciphers));
     }

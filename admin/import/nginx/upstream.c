@@ -43,13 +43,6 @@ bool ngx_has_unix_socket(struct config *config, const struct scope *scope, const
     return found;
 }
 
-void ngx_note_socket(struct config *config, const struct nginx_directive *at, const char *path)
-{
-    DIFFERS(config, IMPORT_SETTINGS, at,
-            "required setting: node.socketFolders of each node must allow the folder %.*s",
-            (int)MAX(strrchr(path, '/') - path, 1), path);
-}
-
 static const char *read_address(struct config *config, const struct nginx_directive *at,
                                 const char *address, const char *port)
 {
@@ -83,7 +76,7 @@ static json_t *add_endpoint(struct config *config, json_t *spec, const struct ng
         return NULL;
     }
     if (socket_path_of(canonical) != NULL) {
-        ngx_note_socket(config, at, socket_path_of(canonical));
+        import_need_socket(config->import, at->place, socket_path_of(canonical));
     }
     json_t *endpoints = draft_array(spec, "endpoints");
     (void)draft_spend(&config->draft, 256 + (8 * json_array_size(endpoints)));
@@ -107,6 +100,7 @@ static const char *option_or(const struct nginx_directive *line, const char *nam
 /* Sets what Skein has only once for all endpoints. A backup takes the values of the others. */
 static bool put_shared(struct config *config, json_t *spec, const struct nginx_directive *line)
 {
+    struct import *import = config->import;
     long failures = draft_number(option_or(line, "max_fails=", "1"));
     long connections = draft_number(option_or(line, "max_conns=", "0"));
     long long window = ngx_milliseconds(option_or(line, "fail_timeout=", "10s"));
@@ -116,16 +110,17 @@ static bool put_shared(struct config *config, json_t *spec, const struct nginx_d
     }
     json_t *own = KEEP(config, json_object());
     if (failures > 0 && window > 0) {
-        put(own, "passiveCheck",
-            json_pack("{sI so so si}", "failures",
-                      ngx_clamp(config, IMPORT_HEALTH, line, failures, 1, FAILURES_MAX), "window",
-                      ngx_clamp_duration(config, IMPORT_HEALTH, line, window, "100ms", "1h"),
-                      "eject",
-                      ngx_clamp_duration(config, IMPORT_HEALTH, line, window, "100ms", "1d"),
-                      "maxEjectedPercent", 100));
-        json_t *check = json_object_get(own, "passiveCheck");
-        put(check, "maxEject", json_incref(json_object_get(check, "eject")));
-        put(check, "probation", json_true());
+        failures = import_clamp(import, IMPORT_HEALTH, line->place, "max_fails", failures, 1,
+                                FAILURES_MAX);
+        json_t *counted =
+            import_clamp_duration(import, IMPORT_HEALTH, line->place, "the period of max_fails",
+                                  window, 100, IMPORT_HOUR_MS);
+        json_t *eject = import_clamp_duration(import, IMPORT_HEALTH, line->place, "fail_timeout",
+                                              window, 100, IMPORT_DAY_MS);
+        json_t *check =
+            json_pack("{si so so si sO sb}", "failures", (int)failures, "window", counted, "eject",
+                      eject, "maxEjectedPercent", 100, "maxEject", eject, "probation", true);
+        put(own, "passiveCheck", check);
         /* A status counts only where proxy_next_upstream retries it. */
         if (!among(text_at(spec, "protocol"), "Tcp Udp")) {
             put(check, "on",
@@ -133,17 +128,17 @@ static bool put_shared(struct config *config, json_t *spec, const struct nginx_d
         }
     }
     if (connections > 0) {
-        put(own, "limits",
-            json_pack(
-                "{si}",
-                text_at_is(spec, "protocol", "Http2") ? "requestsPerEndpoint"
-                                                      : "connectionsPerEndpoint",
-                (int)ngx_clamp(config, IMPORT_LIMITS, line, connections, 1, CONNECTIONS_MAX)));
+        bool is_http2 = text_at_is(spec, "protocol", "Http2");
+        put(draft_object(own, "limits"),
+            is_http2 ? "requestsPerEndpoint" : "connectionsPerEndpoint",
+            json_integer(import_clamp(import, IMPORT_LIMITS, line->place, "max_conns", connections,
+                                      1, CONNECTIONS_MAX)));
     }
     long long ramp = ngx_milliseconds(option_or(line, "slow_start=", "0"));
     if (ramp != 0) {
         put(spec, "slowStart",
-            ngx_clamp_duration(config, IMPORT_BALANCING, line, ramp, "1ms", "1h"));
+            import_clamp_duration(import, IMPORT_BALANCING, line->place, "slow_start", ramp, 1,
+                                  IMPORT_HOUR_MS));
         DIFFERS(config, IMPORT_APPROXIMATION, line,
                 "slow_start applies to all servers of the upstream");
     }
@@ -185,10 +180,7 @@ static json_t *plain_hash(struct config *config, const char *key)
     for (size_t i = 0; i < ARRAY_LEN(named); i++) {
         const char *rest = after(key, named[i][0]);
         if (rest != NULL && ngx_name_length(rest) == strlen(rest)) {
-            char *name = TEXT(config, "%s", rest);
-            for (char *at = name; i == 0 && (at = strchr(at, '_')) != NULL;) {
-                *at = '-';
-            }
+            char *name = draft_replace(TEXT(config, "%s", rest), i == 0 ? "_" : "", '-');
             return KEEP(config, json_pack("{ss ss}", "on", named[i][1], "name", name));
         }
     }
@@ -263,11 +255,9 @@ static void put_overflow(struct config *config, json_t *spec,
     }
     if (limits != NULL && config->has_several_workers &&
         lines_of(config, upstream, "zone").count == 0) {
-        DIFFERS(
-            config, IMPORT_LIMITS, upstream,
-            "without a zone, nginx counts max_conns for each worker; Skein counts for the node, "
-            "and "
-            "queues further requests");
+        DIFFERS(config, IMPORT_LIMITS, upstream,
+                "without a zone, nginx counts max_conns for each worker; Skein counts for the "
+                "node, and queues further requests");
     } else if (is_exact) {
         put(limits, "queue", json_integer(0));
         put(limits, "status", text_at_is(spec, "protocol", "Tcp") ? NULL : json_integer(502));
@@ -285,7 +275,8 @@ static void put_sticky(struct config *config, json_t *route, const struct nginx_
     if (expires != NULL) {
         long long ms = ngx_milliseconds(same(expires, "max") ? "400d" : expires);
         put(sticky, "maxAge",
-            ngx_clamp_duration(config, IMPORT_APPROXIMATION, line, ms, "1s", "400d"));
+            import_clamp_duration(config->import, IMPORT_APPROXIMATION, line->place, "expires", ms,
+                                  1000, 400LL * IMPORT_DAY_MS));
     }
     if (ngx_is_valid(config, IMPORT_BALANCING, line, "sticky", KEEP(config, sticky))) {
         DIFFERS(config, IMPORT_APPROXIMATION, line,
@@ -423,7 +414,7 @@ static json_t *read_retries(struct config *config, const struct scope *scope,
         put(retries, "backoff", repeats ? json_string("1ms") : NULL);
     }
     put(retries, "budgetPercent", json_integer(NO_RETRY_BUDGET));
-    put(retries, "within", within > 0 ? ngx_duration(MIN(within, ngx_milliseconds("1d"))) : NULL);
+    put(retries, "within", within > 0 ? ngx_duration(MIN(within, IMPORT_DAY_MS)) : NULL);
     return retries;
 }
 
@@ -462,7 +453,7 @@ static void put_resolver(struct config *config, json_t *spec,
         struct addr addr;
         if (after(word, "valid=") != NULL) {
             long long ms = ngx_milliseconds(word + strlen("valid="));
-            put(spec, "resolveInterval", ngx_duration(MIN(MAX(ms, 1000), ngx_milliseconds("1d"))));
+            put(spec, "resolveInterval", ngx_duration(MIN(MAX(ms, 1000), IMPORT_DAY_MS)));
         } else if (addr_parse_ip(word, strlen(word), &addr) == RC_OK ||
                    (strchr(word, ':') != NULL && addr_parse(word, &addr, NULL) == RC_OK)) {
             (void)json_array_append_new(draft_array(spec, "nameservers"), json_string(word));
@@ -494,27 +485,37 @@ void ngx_define_health_check(struct config *config, const struct scope *location
     }
 }
 
-static void put_health_check(struct config *config, const struct scope *scope, const char *target,
+/* Returns false after an error. */
+static bool put_health_check(struct config *config, const struct scope *scope, const char *target,
                              json_t *spec)
 {
     const struct nginx_directive *at =
         draft_find(scope->definitions, ngx_lower(config, TEXT(config, "check %s", target)));
     if (at == NULL) {
-        return;
+        return true;
     }
     long long interval = ngx_milliseconds(option_or(at, "interval=", "5s"));
     long fails = draft_number(option_or(at, "fails=", "1"));
     long passes = draft_number(option_or(at, "passes=", "1"));
     json_t *check = json_pack(
         "{ss ss ss so sI sI}", "type", "Http", "host", target, "path", option_or(at, "uri=", "/"),
-        "interval", ngx_clamp_duration(config, IMPORT_HEALTH, at, interval, "100ms", "1d"), "fall",
-        ngx_clamp(config, IMPORT_HEALTH, at, fails, 1, 100), "rise",
-        ngx_clamp(config, IMPORT_HEALTH, at, passes, 1, 100));
+        "interval",
+        import_clamp_duration(config->import, IMPORT_HEALTH, at->place, "interval", interval, 100,
+                              IMPORT_DAY_MS),
+        "fall", import_clamp(config->import, IMPORT_HEALTH, at->place, "fails", fails, 1, 100),
+        "rise", import_clamp(config->import, IMPORT_HEALTH, at->place, "passes", passes, 1, 100));
     const char *port = ngx_option(at, "port=");
     put(check, "port", port != NULL ? json_integer(draft_number(port)) : NULL);
     put(spec, "healthCheck", check);
     DIFFERS(config, IMPORT_APPROXIMATION, at,
             "a probe has the Host %s, and no header of proxy_set_header", target);
+    json_t *fields = draft_pick(&config->draft, spec, "endpoints healthCheck");
+    const char *fault = import_fault(config->import, "Backend", json_incref(fields));
+    if (fault != NULL) {
+        LOST(config, at, "health_check is not translated: %s; the traffic of %s is refused", fault,
+             target);
+    }
+    return fault == NULL;
 }
 
 const char *ngx_emit_backend(struct config *config, const struct scope *scope,
@@ -528,7 +529,9 @@ const char *ngx_emit_backend(struct config *config, const struct scope *scope,
                          : add_endpoint(config, spec, at, target, port) == NULL) {
         return NULL;
     }
-    put_health_check(config, scope, target, spec);
+    if (!put_health_check(config, scope, target, spec)) {
+        return NULL;
+    }
     if (has_dns_name(spec)) {
         put_resolver(config, spec, find_resolver(config, scope, at, upstream));
     }

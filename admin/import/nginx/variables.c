@@ -288,11 +288,7 @@ const char *ngx_look_up(struct walk *walk, const struct nginx_directive *map, co
 
 static const char *with_hyphens(struct config *config, const char *name)
 {
-    char *text = TEXT(config, "%s", name);
-    for (char *at = text; (at = strchr(at, '_')) != NULL;) {
-        *at = '-';
-    }
-    return text;
+    return draft_replace(TEXT(config, "%s", name), "_", '-');
 }
 
 static struct list request_header(struct walk *walk, const char *name)

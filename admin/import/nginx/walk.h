@@ -160,9 +160,6 @@ struct result {
 };
 struct walk ngx_new_walk(struct config *config, const struct socket *socket, const char *host);
 struct list ngx_cases(struct config *config, const struct socket *socket, const char *host);
-/* `paths` is a list with spaces. */
-bool ngx_have_same_fields(struct config *config, const json_t *one, const json_t *other,
-                          const char *paths);
 /* Returns the index of the first item for which `holds` is true, or their count. It may make one
  * test for each item. A later walk skips the items that have failed, so long lists take linear
  * time. */
@@ -293,8 +290,7 @@ void ngx_put_more_headers(struct walk *walk, json_t *spec);
 void ngx_read_input_edits(struct walk *walk); /* sets walk.input_edits */
 bool ngx_is_edited_input(struct walk *walk, const char *header);
 
-/* targets.c: runs ngx_put_proxy for walk.spec, with the shares of split_clients and with mirrors.
- */
+/* targets.c: ngx_put_proxy for walk.spec, with the shares of split_clients and with mirrors. */
 void ngx_put_targets(struct walk *walk, const struct nginx_directive *pass);
 
 /* error_pages.c: the return directive that is all that a location does, or NULL. */

@@ -213,6 +213,7 @@ HEADER_LINES = [f"{side} {action}" for side in ("http-request", "http-response",
 # Values at and beyond Skein's limits, with the kind of their report. None: they are translated. "": a closing error.
 EXTREMES = {
     "http-response set-header Strict-Transport-Security max-age=631138519": "headers",
+    "http-response set-header Strict-Transport-Security max-age=-1": "headers",
     "http-response del-header Strict-Transport-Security": "headers",
     "http-request del-header Expect": "headers",
     "http-request set-header A a\\x01b": "",

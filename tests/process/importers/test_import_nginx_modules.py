@@ -157,6 +157,17 @@ spec: {timeouts: {clientHeader: 1m, keepAlive: 10m}, tls: {http3: true}}""", "se
     assert met.returncode == 0 and "required setting" not in met.stderr and "needs-settings" not in met.stdout
 
 
+@pytest.mark.parametrize("form", ["json", "yaml"])
+def test_the_settings_of_a_cluster_are_an_input(site, form):
+    text = http("client_header_timeout 30s; keepalive_timeout 10m; server { listen 81; return 204; }")
+    site.node.api.apply("kind: Settings\nmetadata: {name: default}\nspec: {timeouts: {clientHeader: 1m}}")
+    shown = site.node.ctl("get", "settings", "default", "-o", form)
+    site.node.api.apply("kind: Settings\nmetadata: {name: default}\nspec: {}")
+    result = site.run_import(text, *STRICT, "-f", str(site.write(shown.stdout, f"settings.{form}")))
+    assert result.returncode == 0, result.stderr
+    assert "timeouts.keepAlive" in result.stderr and "timeouts.clientHeader" not in result.stderr
+
+
 def test_unix_sockets(site):
     web, grpc, files = (f"unix:{site.sockets}/{name}.sock" for name in ("Web", "grpc", "files"))
     ready = free_port()
@@ -180,7 +191,7 @@ def test_unix_sockets(site):
     with (NGINX.running(site.sockets / "nginx.conf", [ready]), site.real(bound(text, real), real),
           site.imported(bound(text, ours), options=STRICT) as notes):
         wait_for(ours)
-        assert f"node.socketFolders of each node must allow the folder {site.sockets} [settings]" in notes
+        assert f"add {site.sockets} to node.socketFolders [settings]" in notes
         assert observe(real[0], "/uri/a?b") == (200, f"{web} localhost /in/a?b", None)
         for path in "/ /pool /uri/a?b /uri/moved /colon/a /variable/%2F?a /grpc/a /private".split():
             assert observe(ours[0], path) == observe(real[0], path), path
@@ -200,7 +211,7 @@ def test_a_socket_must_have_a_fixed_path(target):
 def test_the_remaining_nginx_on_a_socket():
     text = "server { root /srv; location /app { proxy_pass http://unix:/run/app.sock; } }"
     (backend,), notes = specs(text, "Backend", *STRICT, "--files-from", "unix:/run/Files/a.sock")
-    assert backend == {"endpoints": [{"address": "unix:/run/Files/a.sock"}]} and "the folder /run/Files [" in notes
+    assert backend == {"endpoints": [{"address": "unix:/run/Files/a.sock"}]} and "add /run/Files to " in notes
     assert translate(text, "--files-from", "unix:/run/../a.sock").returncode == 2
 
 

@@ -156,11 +156,7 @@ const char *nginx_header_of(struct kube *kube, const char *variable)
     if (rest == NULL || *rest == '\0' || strlen(rest) >= 128) {
         return NULL;
     }
-    char *name = unconst(kube_printf(kube, "%s", rest));
-    for (char *at = name; (at = strchr(at, '_')) != NULL;) {
-        *at = '-';
-    }
-    return name;
+    return draft_replace(unconst(kube_printf(kube, "%s", rest)), "_", '-');
 }
 
 const char *nginx_search_pattern(struct kube *kube, const char *text, bool ignore_case, bool lines)

@@ -196,6 +196,8 @@ static void test_detection(void **state)
         {"# caf\xe9\nuserlist a\n user b insecure-password 'c;'\nglobal\n", IMPORT_HAPROXY},
         {"data:\n a: |\n  global\n  server {\nkind: ConfigMap\n", IMPORT_KUBERNETES},
         {"{\n\"apiVersion\": \"v1\"}", IMPORT_KUBERNETES},
+        {"{\n \"kind\": \"Settings\"}", IMPORT_KUBERNETES},
+        {"{\n \"kind\": \"library\"}", IMPORT_UNKNOWN},
         {"[a]\nb=c ; d\n", IMPORT_UNKNOWN},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
