@@ -1,5 +1,6 @@
 """No word of an nginx directive is lost in silence, and no value that nginx accepts makes an object invalid."""
 
+import fnmatch
 import json
 import pathlib
 import re
@@ -60,6 +61,23 @@ def test_every_word_changes_the_objects_or_the_messages(block, line, options):
         assert outcome(block, f"{line} {word}") != plain, word
     for word in synonyms.split():
         assert "no effect" not in outcome(block, f"{line} {word}")[1], word
+
+
+def table(name):
+    """Each row of a table in directives.c, as its other members and its first string's words."""
+    source = (pathlib.Path(__file__).parents[3] / "admin/import/nginx/directives.c").read_text()
+    body = re.sub(r"/\* .*? \*/", "", source.partition(f" {name}[] = {{")[2].partition("\n};")[0])
+    rows = re.findall(r'\{([^"{]*)((?:"[^"]*"\s*)+)', body)
+    assert len(rows) == body.count("{") > 0
+    return [(members.split(","), texts.replace('"', " ").split()) for members, texts in rows]
+
+
+def test_a_directive_with_a_variable_number_of_words_has_a_grammar():
+    patterns = [pattern for _, names in table("grammars") for pattern in names]
+    variable = [name for (kind, _, least, most, _), names in table("rows") for name in names
+                if least != most and kind not in ("NO_EFFECT", "NOTED")]  # these lines are left out as a whole
+    assert "listen" in variable
+    assert [name for name in variable if not any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)] == []
 
 
 SPECIAL = ("Strict-Transport-Security Host Cookie Set-Cookie Proxy Connection Content-Length Expect HTTP2-Settings "
