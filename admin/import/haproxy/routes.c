@@ -563,12 +563,14 @@ static const char *describe(const struct walk *walk, const struct test *test)
         [PORT] = "a port from an unset environment variable",
         [SOURCE] = "these client addresses",
         [DOWN] = "nbsrv",
-        [CHANCE] = "rand",
         [STATUS] = "the status",
         [RESPONSE_HEADER] = "this header of the response",
     };
     if (test->subject == UNKNOWN) {
         return test->name;
+    }
+    if (test->subject == CHANCE) {
+        return hap_printf(walk->config, "rand(%s)", test->name);
     }
     if (test->subject < HOST && subjects[test->subject] != NULL) {
         return subjects[test->subject];
