@@ -113,6 +113,11 @@ static json_t *port_of(const struct object_message *message)
         message_is_port_route(message) ? PORT_SPEC(message->spec) : NULL;
     size_t count = route != NULL ? route->n_addresses : listener->n_addresses;
     char *const *addresses = route != NULL ? route->addresses : listener->addresses;
+    if (route == NULL && !listener->has_port) {
+        bool is_https = listener->protocol == SKEIN__LISTENER_SPEC__PROTOCOL__Https;
+        return json_sprintf("the port of listen.%s%s%s", is_https ? "https" : "http",
+                            count > 0 ? " on " : "", count > 0 ? addresses[0] : "");
+    }
     return json_sprintf("%s port %u%s%s",
                         message->base.descriptor == &skein__udp_route__descriptor ? "UDP" : "TCP",
                         route != NULL ? route->port : listener->port, count > 0 ? " of " : "",
@@ -462,6 +467,35 @@ static void check_port(const struct import_check *check, const struct plan_reque
     json_decref(own);
 }
 
+/* An import gives IPv6 such a Listener if some of its servers must not be reachable over IPv6. */
+static bool separates_ipv6(const struct object_message *listener)
+{
+    const Skein__ListenerSpec *spec = (const void *)listener->spec;
+    return import_of(listener) != NULL && !spec->has_port && spec->n_addresses == 1 &&
+           strcmp(spec->addresses[0], "::") == 0;
+}
+
+/* Beside a Listener that adds IPv6 to all routes, one of the two could not open its socket. */
+static bool check_ipv6(void *arg, const struct object *stored)
+{
+    const struct owner_check *state = arg;
+    const struct plan_request *request = state->request;
+    const Skein__ListenerSpec *ours = (const void *)request->message->spec;
+    const Skein__ListenerSpec *theirs = (const void *)stored->message->spec;
+    if (theirs == NULL || ours->protocol != theirs->protocol ||
+        plan_requests_find(&state->check->write->requests, stored->kind, stored->id) != NULL) {
+        return true;
+    }
+    if ((separates_ipv6(request->message) && listener_extends_builtin(theirs)) ||
+        (separates_ipv6(stored->message) && listener_extends_builtin(ours))) {
+        problem_add(state->problem, request->label, plan_request_members(request),
+                    "of this Listener and %s, one adds IPv6 to all routes of the port, and the "
+                    "other only to some; import their servers together, or let all listen on IPv6",
+                    stored->id);
+    }
+    return true;
+}
+
 int import_check_finish(struct import_check *check, struct problem *problem, struct err_info *err)
 {
     const struct view *view = &check->write->call->admin->view;
@@ -478,6 +512,10 @@ int import_check_finish(struct import_check *check, struct problem *problem, str
         if (!state.exists && check->is_named && request->message != NULL &&
             (is_listener(request->kind) || kind_is_port_route(request->kind))) {
             check_port(check, request, problem);
+        }
+        if (is_listener(request->kind) && request->message != NULL &&
+            request->message->spec != NULL) {
+            view->ops->each_stored(view->ctx, request->kind, "", check_ipv6, &state);
         }
         const char *needs =
             request->message != NULL ? annotation_of(request->message, NEEDS_ANNOTATION) : NULL;

@@ -222,3 +222,14 @@ def test_a_file_name_stays_in_its_comment(site, character, options):
 
 def test_adopt_needs_prune(site):
     assert "only with --prune" in apply(site, manifest(site, OPEN, "shop"), "--adopt", code=2)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_another_import_cannot_open_a_server_for_ipv6(site, order):
+    both = "server {{ listen 80; listen [::]:80; server_name {}; return 204; }}".format
+    texts = {"all": both("a.test"), "some": both("b.test") + "server { listen 80; server_name c.test; return 204; }"}
+    first, second = [site.run_import(text, "--strict", "--name", name).stdout for name, text in texts.items()][::order]
+    assert site.node.ctl("apply", "-f", "-", stdin=first).returncode == 0
+    refused = site.node.ctl("apply", "-f", "-", stdin=second)
+    assert refused.returncode == 1 and "import their servers together" in refused.stderr
+    assert "port 0" not in refused.stderr
