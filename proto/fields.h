@@ -16,6 +16,16 @@ enum field_recheck {
     RECHECK_NESTED, /* some fields of the field's message do */
 };
 
+/* How a Route inherits the field from its Policies. */
+enum merge_rule {
+    MERGE_DEFAULT,       /* a message merges field by field, and other values are replaced */
+    MERGE_REFUSED,       /* a Policy cannot have the field */
+    MERGE_WHOLE,         /* a message that comes from one source */
+    MERGE_APPEND,        /* a list that adds up */
+    MERGE_PREPEND,       /* a list that adds up, where later elements override earlier ones */
+    MERGE_WITH_BACKENDS, /* as the default, but only a Route with `to` has a use for it */
+};
+
 /* A maximum of 0 means that the field has no such limit. */
 struct field_info {
     const char *description; /* includes the limits */
@@ -23,6 +33,7 @@ struct field_info {
     const char *rules;       /* a section of the manual, as "guides/tls.md#hsts", or NULL */
     enum field_tier tier;
     enum field_recheck recheck;
+    enum merge_rule merge;
     uint64_t range_min; /* of a number, or of a Duration in milliseconds */
     uint64_t range_max;
     uint32_t count_max; /* elements of a list */

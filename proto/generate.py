@@ -40,7 +40,8 @@ FIELD_KEYS = {**VALUE_KEYS, "topic": "|".join(TOPICS), "count": rf"[1-9]\d*{CONS
               "text": f"(?!0){NUMBER}{CONSTANT}",
               "range": rf"(?:{NUMBER}\.\.{NUMBER}|{DURATION}\.\.{DURATION}){CONSTANT}",
               "impact": rf"harmless|elsewhere|{RULE}(?:\+{RULE})*", "recheck": "rules|match|nested|code",
-              "restricts": "|".join((*RESTRICTIONS, "code", "none"))}
+              "restricts": "|".join((*RESTRICTIONS, "code", "none")),
+              "merge": "refused|whole|append|prepend|with_backends"}
 MESSAGE_KEYS = {"topic": "|".join(list(TOPICS)[1:-1]), "warn": r"\w+(?:,\w+)*"}
 
 
@@ -223,6 +224,9 @@ class Schema:
                       nested if nested in self.enums else type_name.removeprefix("skein."), label == "repeated", text)
         field.annotate(annotation, FIELD_KEYS, "since")
         field.keys.setdefault("topic", message.keys["topic"])
+        if message.name == "RouteSpec" and field.keys.get("recheck") == "match":
+            field.require("merge" not in field.keys, "recheck=match implies merge=refused")
+            field.keys["merge"] = "refused"
         message.fields.append(field)
 
     def values(self, field: Field) -> list[str]:
@@ -236,6 +240,9 @@ class Schema:
         field.require(field.keys.get("ignorable", "") in ("", *self.values(field)), "ignorable names no enum value")
         field.require(field.repeated or "count" not in field.keys, "count needs a repeated field")
         field.require(field.type == "string" or "text" not in field.keys, "text needs a string")
+        if field.keys.get("merge") in ("append", "prepend"):
+            field.require(field.repeated and field.type in ("string", *self.messages),
+                          "only a list of strings or messages adds up")
         if limit := field.limits.get("range"):
             types = ["Duration"] if re.fullmatch(DURATION, limit.high) else ["uint32", "uint64"]
             field.require(field.type in types, f"this range needs the type {' or '.join(types)}")
@@ -294,6 +301,8 @@ def field_rows(schema: Schema) -> Iterator[str]:
                 cells.append(".is_filtered = true")
             if field.keys.get("recheck", "code") != "code":
                 cells.append(f".recheck = RECHECK_{field.keys['recheck'].upper()}")
+            if "merge" in field.keys:
+                cells.append(f".merge = MERGE_{field.keys['merge'].upper()}")
             yield f"    FIELD({', '.join(cells)})"
         yield ")"
 
@@ -517,17 +526,16 @@ def words_in(path: str, pattern: str) -> list[str]:
 
 
 class Definitions:
-    """Builds the CRDs. The C sources say which fields are secret, and which ones a Policy cannot have."""
+    """Builds the CRDs. The C sources say which fields are secret, and which ones the controller refuses."""
 
     def __init__(self, schema: Schema) -> None:
         self.schema = schema
         secret_paths = {path.replace("[]", "") for path in words_in("proto/kinds.c", r"\.secrets =")}
         self.secrets = [field for kind in schema.kinds for path, field, _ in schema.walk(kind.fields[1], "spec")
                         if path in secret_paths]
-        refused = words_in("proto/route_policy.c", r"descriptor, MERGE_REFUSED,")
         self.omitted = {"spec.digest", "spec.packed",
                         *(f"spec.route.{field.name}" for field in schema.messages["RouteSpec"].fields
-                          if field.c_name in refused or field.keys.get("recheck") == "match"),
+                          if field.keys.get("merge") == "refused"),
                         *words_in("admin/import/kube/kube_policy_spec.c", r"refused_fields\[\] =")}
 
     def value(self, field: Field, path: str) -> Json:

@@ -22,49 +22,11 @@ static const char refusal_key[] = "closed by a Policy";
 
 /* ---- the rules of single fields ---- */
 
-enum merge_rule {
-    MERGE_DEFAULT,       /* a message merges field by field, and other values are replaced */
-    MERGE_REFUSED,       /* a Policy cannot have the field */
-    MERGE_WHOLE,         /* a message that comes from one source */
-    MERGE_APPEND,        /* a list that adds up */
-    MERGE_PREPEND,       /* a list that adds up, where later elements override earlier ones */
-    MERGE_WITH_BACKENDS, /* as the default, but only a Route with `to` has a use for it */
-};
-
-static const struct {
-    const ProtobufCMessageDescriptor *type;
-    enum merge_rule rule;
-    const char *fields; /* each name stands between spaces */
-} merge_rules[] = {
-    {&skein__route_spec__descriptor, MERGE_REFUSED,
-     " host aliases priority listeners share_host to redirect respond rewrite mirrors fallback "
-     "rate_limit skip_inherited "},
-    {&skein__route_spec__descriptor, MERGE_WHOLE, " auth "},
-    {&skein__route_spec__descriptor, MERGE_APPEND, " deny_from deny_methods rate_limits "},
-    {&skein__route_spec__descriptor, MERGE_WITH_BACKENDS,
-     " retries sticky intercept_errors error_backend upgrades cache buffer_chunked_requests "
-     "hash_key "},
-    {&skein__header_actions__descriptor, MERGE_PREPEND, " request response cookies "},
-};
-
 static enum merge_rule rule_of(const ProtobufCMessageDescriptor *type,
                                const ProtobufCFieldDescriptor *field)
 {
-    if (type == &skein__route_spec__descriptor &&
-        message_field_infos(type)[field - type->fields].recheck == RECHECK_MATCH) {
-        return MERGE_REFUSED;
-    }
-    size_t len = strlen(field->name);
-    for (size_t i = 0; i < ARRAY_LEN(merge_rules); i++) {
-        const char *at = merge_rules[i].type == type ? merge_rules[i].fields : "";
-        while ((at = strstr(at, field->name)) != NULL) {
-            if (at[-1] == ' ' && at[len] == ' ') {
-                return merge_rules[i].rule;
-            }
-            at += len;
-        }
-    }
-    return MERGE_DEFAULT;
+    const struct field_info *infos = message_field_infos(type);
+    return infos != NULL ? infos[field - type->fields].merge : MERGE_DEFAULT;
 }
 
 const char *policy_field_refusal(const ProtobufCFieldDescriptor *field)
