@@ -39,6 +39,7 @@ struct field_info {
     uint32_t count_max; /* elements of a list */
     uint32_t text_max;  /* bytes of a string, which must not have control characters */
     bool is_filtered;   /* normalization removes some elements before they are counted */
+    bool keeps_cache;   /* a change of the field does not empty the cache of its route */
 };
 
 /* Returns an array that is parallel to type->fields, or NULL for Duration, Time and Pair. */

@@ -34,6 +34,7 @@ CONSTANT = r"(?::[A-Z][A-Z0-9_]*)?"
 RULE = r'(access|protection|traffic):(\w+)(?:\(("[\w =]+"|\w+)\))?'
 RESTRICTIONS = ("certificate", "auth", "allow", "deny", "methods", "rate", "waf")
 ROUTE_MESSAGES = ("RouteSpec", "TcpRouteSpec", "UdpRouteSpec", "RouteTls")
+CACHE_VERSION_MESSAGES = ("RouteSpec", "HeaderActions", "Target", "RouteTls", "Cache")  # as in cache_version.c
 # The keys that an annotation may have, with the syntax of their values.
 VALUE_KEYS = {"since": r"\d+\.\d+", "ignorable": r"\w*", "except": r"[\w.*]+"}
 FIELD_KEYS = {**VALUE_KEYS, "topic": "|".join(TOPICS), "count": rf"[1-9]\d*{CONSTANT}", "filtered": "",
@@ -41,7 +42,7 @@ FIELD_KEYS = {**VALUE_KEYS, "topic": "|".join(TOPICS), "count": rf"[1-9]\d*{CONS
               "range": rf"(?:{NUMBER}\.\.{NUMBER}|{DURATION}\.\.{DURATION}){CONSTANT}",
               "impact": rf"harmless|elsewhere|{RULE}(?:\+{RULE})*", "recheck": "rules|match|nested|code",
               "restricts": "|".join((*RESTRICTIONS, "code", "none")),
-              "merge": "refused|whole|append|prepend|with_backends"}
+              "merge": "refused|whole|append|prepend|with_backends", "keeps_cache": ""}
 MESSAGE_KEYS = {"topic": "|".join(list(TOPICS)[1:-1]), "warn": r"\w+(?:,\w+)*"}
 
 
@@ -165,6 +166,8 @@ class Schema:
                 self.check_field(field)
                 self.check_impact(message, field, message.name in in_specs)
                 self.check_restriction(message, field)
+                field.require("keeps_cache" not in field.keys or message.name in CACHE_VERSION_MESSAGES,
+                              f"keeps_cache has an effect only in {', '.join(CACHE_VERSION_MESSAGES)}")
         self.mention_address_lists()
         self.link_sections()
 
@@ -303,6 +306,8 @@ def field_rows(schema: Schema) -> Iterator[str]:
                 cells.append(f".recheck = RECHECK_{field.keys['recheck'].upper()}")
             if "merge" in field.keys:
                 cells.append(f".merge = MERGE_{field.keys['merge'].upper()}")
+            if "keeps_cache" in field.keys:
+                cells.append(".keeps_cache = true")
             yield f"    FIELD({', '.join(cells)})"
         yield ")"
 

@@ -62,6 +62,7 @@ def test_the_reference_marks_the_fields_of_this_release():
     ([f"{GOOD} count=3"], "needs a repeated field"),
     ([f"{GOOD} merge=append"], "only a list of strings or messages"),
     ([f"{GOOD} recheck=match merge=whole"], "implies merge=refused"),
+    ([f"{GOOD} keeps_cache", "A.", "uint32", "Timeouts"], "has an effect only in"),
     ([f"{GOOD} ignorable=false"], "names no enum value"),
     ([GOOD, "@ range=1..2"], "must be the last comment line"),
     ([GOOD, "A.", "map<string, string>"], "only a message, a field"),

@@ -1,18 +1,35 @@
 /*
- * Hashes a route without the fields that are known to be harmless. Any other field, and so any new
- * one, empties the cache when it changes.
+ * Hashes a route without the fields that objects.proto marks as `keeps_cache`. Any other field, and
+ * so any new one, empties the cache when it changes. Nodes of different releases compare the hash.
  */
 #include "node/proxy/cache/cache_version.h"
 
 #include "node/base/byte_order.h"
 #include "node/base/mem.h"
 #include "node/tls/crypto.h"
+#include "proto/field_path.h"
+#include "proto/fields.h"
 
 enum route_part { PART_ROUTE, PART_EDITS, PART_TARGET, PART_TARGET_EDITS, PART_TLS };
 
-/* A message without fields counts like a missing one. */
-static uint64_t extend(uint64_t hash, enum route_part part, const ProtobufCMessage *message)
+static void clear_harmless(ProtobufCMessage *message)
 {
+    const ProtobufCMessageDescriptor *type = message->descriptor;
+    const struct field_info *infos = message_field_infos(type);
+    ProtobufCMessage *empty = mem_new(type->sizeof_message);
+    protobuf_c_message_init(type, empty);
+    for (unsigned i = 0; i < type->n_fields; i++) {
+        if (infos[i].keeps_cache) {
+            field_borrow(message, empty, &type->fields[i]);
+        }
+    }
+    mem_free(empty);
+}
+
+/* Changes the message, which is a shallow copy. One without fields counts like a missing one. */
+static uint64_t extend(uint64_t hash, enum route_part part, ProtobufCMessage *message)
+{
+    clear_harmless(message);
     size_t len = protobuf_c_message_get_packed_size(message);
     if (len == 0) {
         return hash;
@@ -33,7 +50,6 @@ static uint64_t add_edits(uint64_t hash, enum route_part part, const Skein__Head
         return hash;
     }
     Skein__HeaderActions rest = *edits;
-    rest.n_response = rest.n_cookies = 0;
     return extend(hash, part, &rest.base);
 }
 
@@ -41,49 +57,8 @@ static uint64_t add_edits(uint64_t hash, enum route_part part, const Skein__Head
 static uint64_t add_target(uint64_t hash, const Skein__Target *target)
 {
     Skein__Target rest = *target;
-    rest.backend = rest.namespace_ = NULL;
-    rest.has_weight = rest.has_keep_share = false;
-    rest.respond = NULL;
     rest.headers = NULL;
     return add_edits(extend(hash, PART_TARGET, &rest.base), PART_TARGET_EDITS, target->headers);
-}
-
-/* Client certificates and the TLS to endpoints remain. */
-static uint64_t add_tls(uint64_t hash, const Skein__RouteTls *tls)
-{
-    Skein__RouteTls rest = *tls;
-    rest.certificate = rest.min_version = rest.connection_group = NULL;
-    rest.has_insecure = rest.has_redirect_status = rest.has_redirect_port = false;
-    rest.has_profile = rest.has_http2 = rest.has_http3 = rest.has_tickets = rest.has_acme =
-        rest.has_cluster_ca = false;
-    rest.n_ciphers = rest.n_ciphersuites = rest.n_groups = 0;
-    return extend(hash, PART_TLS, &rest.base);
-}
-
-static void clear_harmless(Skein__RouteSpec *route)
-{
-    /* These decide whether a request reaches the cache. */
-    route->n_aliases = route->n_listeners = route->n_allow_from = route->n_deny_from = 0;
-    route->has_priority = route->has_share_host = false;
-    route->n_rate_limits = route->n_deny_methods = 0;
-    route->rate_limit = NULL;
-    route->has_buffer_chunked_requests = false;
-    route->limits = NULL;
-    route->waf = NULL;
-    /* These handle failures. */
-    route->timeouts = NULL;
-    route->retries = NULL;
-    route->fallback = NULL;
-    route->error_backend = NULL;
-    route->n_error_pages = route->n_intercept_errors = 0;
-    /* These apply to each response that leaves the cache. */
-    route->hsts = NULL;
-    route->cors = NULL;
-    route->compression = NULL;
-    /* These only observe. */
-    route->has_access_log = route->has_tracing = false;
-    route->captures = NULL;
-    route->n_mirrors = 0;
 }
 
 uint64_t cache_version(const Skein__RouteSpec *route)
@@ -92,18 +67,18 @@ uint64_t cache_version(const Skein__RouteSpec *route)
     for (size_t i = 0; i < route->n_to; i++) {
         hash = add_target(hash, route->to[i]);
     }
-    hash = route->tls != NULL ? add_tls(hash, route->tls) : hash;
+    if (route->tls != NULL) {
+        Skein__RouteTls tls = *route->tls;
+        hash = extend(hash, PART_TLS, &tls.base);
+    }
 
     Skein__Cache cache = *route->cache;
-    cache.n_purge_from = 0;
-    cache.lock_timeout = NULL;
-    cache.has_request_directives = false;
+    clear_harmless(&cache.base);
 
     Skein__RouteSpec rest = *route;
     rest.headers = NULL;
     rest.n_to = 0;
     rest.tls = NULL;
     rest.cache = &cache;
-    clear_harmless(&rest);
     return extend(hash, PART_ROUTE, &rest.base) | 1;
 }
