@@ -19,6 +19,45 @@
 enum { ROW_NAME_SIZE = GUARD_ID_LEN + 16, ENDED_PER_NAMESPACE = 200, ENDED_MAX = 2000 };
 enum { SWEEP_MS = 10000, KEEP_MS = 7 * 24 * 3600 * 1000 };
 
+static const char *const state_names[] = {
+    [GUARD_STATE_UNKNOWN] = "",
+    [GUARD_STATE_WATCHING] = "Watching",
+    [GUARD_STATE_PASSED] = "Passed",
+    [GUARD_STATE_ROLLED_BACK] = "RolledBack",
+    [GUARD_STATE_CANCELLED] = "Cancelled",
+    [GUARD_STATE_SUPERSEDED] = "Superseded",
+    [GUARD_STATE_FAILED] = "Failed",
+};
+
+const char *guard_state_name(enum guard_state state)
+{
+    return state_names[state];
+}
+
+struct guard_summary guard_summary_read(json_t *json)
+{
+    struct guard_summary summary = {
+        .json = json,
+        .namespace_ = text_at_or(json, "namespace", NULL),
+        .started_ms = (uint64_t)integer_at(json, "startedMs"),
+        .until_ms = (uint64_t)integer_at(json, "untilMs"),
+        .members = (size_t)integer_at(json, "members"),
+        .bytes = (size_t)integer_at(json, "bytes"),
+        .is_tenant = json_is_true(value_at(json, "isTenant")),
+    };
+    for (size_t i = 0; i < ARRAY_LEN(state_names); i++) {
+        if (text_at_is(json, "state", state_names[i])) {
+            summary.state = (enum guard_state)i;
+        }
+    }
+    return summary;
+}
+
+const char *guard_namespace(const struct guard *guard)
+{
+    return guard->summary.namespace_ != NULL ? guard->summary.namespace_ : "";
+}
+
 struct guard *guard_find(const struct guards *guards, const char *id)
 {
     struct guard *guard = NULL;
@@ -66,7 +105,7 @@ static void remove_guard(struct guards *guards, struct guard *guard)
 {
     HASH_DEL(guards->table, guard);
     stop_running(guard);
-    json_decref(guard->summary);
+    json_decref(guard->summary.json);
     mem_free(guard);
 }
 
@@ -95,13 +134,13 @@ void guards_apply(void *self, const struct row *row, const struct row *old UNUSE
     if (guard == NULL || row->id_len != GUARD_ID_LEN) {
         return;
     }
-    json_decref(guard->summary);
-    guard->summary =
-        row_is_live(row) ? json_loadb((const char *)row->value, row->value_len, 0, NULL) : NULL;
-    if (guard->undo != NULL && text_at_is(guard->summary, "state", "RolledBack")) {
+    json_decref(guard->summary.json);
+    guard->summary = guard_summary_read(
+        row_is_live(row) ? json_loadb((const char *)row->value, row->value_len, 0, NULL) : NULL);
+    if (guard->undo != NULL && guard->summary.state == GUARD_STATE_ROLLED_BACK) {
         restart_others(guards, guard);
     }
-    if (!text_at_is(guard->summary, "state", "Watching")) {
+    if (guard->summary.state != GUARD_STATE_WATCHING) {
         stop_running(guard);
     } else if (!guard->is_running) {
         guard->is_running = true;
@@ -169,8 +208,8 @@ static int newest_first(const void *a, const void *b)
 {
     const struct guard *left = *(const struct guard *const *)a;
     const struct guard *right = *(const struct guard *const *)b;
-    json_int_t left_ms = integer_at(left->summary, "startedMs");
-    json_int_t right_ms = integer_at(right->summary, "startedMs");
+    uint64_t left_ms = left->summary.started_ms;
+    uint64_t right_ms = right->summary.started_ms;
     int order = (right_ms > left_ms) - (right_ms < left_ms);
     return order != 0 ? order : strcmp(left->id, right->id);
 }
@@ -187,25 +226,24 @@ static struct guard **sorted(const struct guards *guards)
     return list;
 }
 
-bool guard_is_overdue(const json_t *summary)
+bool guard_is_overdue(const struct guard_summary *summary)
 {
-    return text_at_is(summary, "state", "Watching") &&
-           time_wall_ms() > (uint64_t)integer_at(summary, "untilMs") + GUARD_GRACE_MS;
+    return summary->state == GUARD_STATE_WATCHING &&
+           time_wall_ms() > summary->until_ms + GUARD_GRACE_MS;
 }
 
-json_t *guard_show(json_t *summary)
+json_t *guard_show(const struct guard_summary *summary)
 {
     static const char *const hidden[] = {"startedMs", "untilMs", "members", "bytes", "isTenant"};
-    json_t *shown = json_copy(summary);
+    json_t *shown = json_copy(summary->json);
     char time[TIME_TEXT_MAX];
-    (void)json_object_set_new(
-        shown, "started",
-        json_string(time_format_wall((uint64_t)integer_at(summary, "startedMs"), time)));
-    (void)json_object_set_new(
-        shown, "until",
-        json_string(time_format_wall((uint64_t)integer_at(summary, "untilMs"), time)));
+    (void)json_object_set_new(shown, "started",
+                              json_string(time_format_wall(summary->started_ms, time)));
+    (void)json_object_set_new(shown, "until",
+                              json_string(time_format_wall(summary->until_ms, time)));
     if (guard_is_overdue(summary)) {
-        (void)json_object_set_new(shown, "state", json_string("Failed"));
+        (void)json_object_set_new(shown, "state",
+                                  json_string(guard_state_name(GUARD_STATE_FAILED)));
         (void)json_object_set_new(shown, "message", json_string(GUARD_OVERDUE_MESSAGE));
     }
     for (size_t i = 0; i < ARRAY_LEN(hidden); i++) {
@@ -222,9 +260,9 @@ json_t *guard_ops_list(void *ctx, const char *namespace_, const char *id)
     struct guard **all = id == NULL ? sorted(guards) : NULL;
     json_t *items = json_array();
     for (struct guard **at = id == NULL ? all : one; *at != NULL; at++) {
-        if (json_is_object((*at)->summary) &&
-            (namespace_ == NULL || text_at_is((*at)->summary, "namespace", namespace_))) {
-            (void)json_array_append_new(items, guard_show((*at)->summary));
+        if (json_is_object((*at)->summary.json) &&
+            (namespace_ == NULL || strcmp(guard_namespace(*at), namespace_) == 0)) {
+            (void)json_array_append_new(items, guard_show(&(*at)->summary));
         }
     }
     if (one[0] != NULL && json_array_size(items) > 0 && one[0]->is_running &&
@@ -271,20 +309,20 @@ void guard_add_json(const char *name, const json_t *value, uint32_t flags, struc
     mem_free(text);
 }
 
-void guard_add_end(const struct guards *guards, const struct guard *guard, const char *state,
+void guard_add_end(const struct guards *guards, const struct guard *guard, enum guard_state state,
                    const char *message, const char *evidence, struct row_batch *rows)
 {
-    json_t *summary = json_copy(guard->summary);
+    json_t *summary = json_copy(guard->summary.json);
     char *text = mem_printf("%s%s%s", evidence != NULL ? evidence : "", evidence != NULL ? " " : "",
                             message);
-    (void)json_object_set_new(summary, "state", json_string(state));
+    (void)json_object_set_new(summary, "state", json_string(guard_state_name(state)));
     (void)json_object_set_new(summary, "message", problem_string(text));
     if (evidence != NULL) {
         (void)json_object_set_new(summary, "evidence", problem_string(evidence));
     }
     delete_parts(guards, guard, rows);
     /* Of two concurrent ends, the one that changed objects has to be the one that users see. */
-    guard_add_json(guard->id, summary, strcmp(state, "RolledBack") == 0 ? 0 : ROW_BACKDATED, rows);
+    guard_add_json(guard->id, summary, state == GUARD_STATE_ROLLED_BACK ? 0 : ROW_BACKDATED, rows);
     mem_free(text);
     json_decref(summary);
 }
@@ -311,7 +349,7 @@ int guard_ops_cancel(void *ctx, const char *id, const char *user, admin_done don
     }
     struct row_batch rows = {0};
     char *message = mem_printf("%s ended the guard early. The change stays.", user);
-    guard_add_end(guards, guard, "Cancelled", message, NULL, &rows);
+    guard_add_end(guards, guard, GUARD_STATE_CANCELLED, message, NULL, &rows);
     mem_free(message);
     uint64_t token = 0;
     int rc = guards_write(guards, &rows, &token, err);
@@ -338,15 +376,15 @@ void guards_sweep(struct guards *guards, bool deletes)
         if (guard->is_running || now_ms < guard->seen_ms + SWEEP_MS) {
             continue;
         }
-        const char *namespace_ = text_at(guard->summary, "namespace");
+        const char *namespace_ = guard_namespace(guard);
         json_int_t count = json_integer_value(json_object_get(ended, namespace_)) + 1;
         (void)json_object_set_new(ended, namespace_, json_integer(count));
-        if (guard->summary == NULL || count > ENDED_PER_NAMESPACE || ++kept > ENDED_MAX ||
-            (uint64_t)integer_at(guard->summary, "untilMs") + KEEP_MS < time_wall_ms()) {
+        if (guard->summary.json == NULL || count > ENDED_PER_NAMESPACE || ++kept > ENDED_MAX ||
+            guard->summary.until_ms + KEEP_MS < time_wall_ms()) {
             add_deletion(guards, guard, "", &rows);
         }
         delete_parts(guards, guard, &rows);
-        if (guard->summary == NULL && rows.count == mark) {
+        if (guard->summary.json == NULL && rows.count == mark) {
             remove_guard(guards, guard);
         }
     }

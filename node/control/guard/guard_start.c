@@ -39,9 +39,9 @@ static int check_usage(const struct guards *guards, const char *namespace_, size
     struct usage own = {1, bytes};
     struct usage shared = own;
     for (const struct guard *guard = guards->table; guard != NULL; guard = guard->hh.next) {
-        if (guard->is_running && json_is_true(value_at(guard->summary, "isTenant")) == is_tenant) {
-            size_t size = (size_t)integer_at(guard->summary, "bytes");
-            bool is_own = text_at_is(guard->summary, "namespace", namespace_);
+        if (guard->is_running && guard->summary.is_tenant == is_tenant) {
+            size_t size = guard->summary.bytes;
+            bool is_own = strcmp(guard_namespace(guard), namespace_) == 0;
             shared = (struct usage){shared.count + 1, shared.bytes + size};
             own = is_own ? (struct usage){own.count + 1, own.bytes + size} : own;
         }
@@ -178,16 +178,17 @@ static int add_rows(const struct guards *guards, Skein__Rows__GuardUndo *undo, j
     json_int_t now_ms = (json_int_t)time_wall_ms();
     json_t *summary = json_pack(
         "{s:s, s:s, s:s, s:o, s:o*, s:o, s:I, s:o, s:I, s:I, s:I, s:I, s:I, s:b}", "id", id,
-        "state", "Watching", "message", "The cluster rolls the change back if errors rise.", "user",
-        problem_string(request->user), "namespace", common_namespace(undo, scope), "routes",
-        name_routes(scope), "routeCount", (json_int_t)json_object_size(value_at(scope, "routes")),
-        "objects", name_objects(undo), "objectCount", (json_int_t)undo->n_objects, "startedMs",
-        now_ms, "untilMs", now_ms + (json_int_t)request->duration_ms, "members",
-        count_alive(guards->control->core), "bytes", (json_int_t)len, "isTenant",
-        request->namespace_[0] != '\0');
+        "state", guard_state_name(GUARD_STATE_WATCHING), "message",
+        "The cluster rolls the change back if errors rise.", "user", problem_string(request->user),
+        "namespace", common_namespace(undo, scope), "routes", name_routes(scope), "routeCount",
+        (json_int_t)json_object_size(value_at(scope, "routes")), "objects", name_objects(undo),
+        "objectCount", (json_int_t)undo->n_objects, "startedMs", now_ms, "untilMs",
+        now_ms + (json_int_t)request->duration_ms, "members", count_alive(guards->control->core),
+        "bytes", (json_int_t)len, "isTenant", request->namespace_[0] != '\0');
     add_undo(guards, id, undo, len, rows);
     guard_add_json(id, summary, 0, rows);
-    request->result = guard_show(summary);
+    const struct guard_summary started = guard_summary_read(summary);
+    request->result = guard_show(&started);
     json_decref(summary);
     return RC_OK;
 }

@@ -65,14 +65,14 @@ static void serve_counts(void *ctx, struct rpc_reply reply, const void *body, si
 
 /* ---- deciding ---- */
 
-static void end_guard(const struct guards *guards, const struct guard *guard, const char *state,
-                      const char *message, const char *evidence)
+static void end_guard(const struct guards *guards, const struct guard *guard,
+                      enum guard_state state, const char *message, const char *evidence)
 {
     struct row_batch rows = {0};
     struct err_info err = {0};
     guard_add_end(guards, guard, state, message, evidence, &rows);
     if (guards_write(guards, &rows, NULL, &err) == RC_OK) { /* or the next poll tries again */
-        log_info("guard ended", "guard=%s state=%s", guard->id, state);
+        log_info("guard ended", "guard=%s state=%s", guard->id, guard_state_name(state));
     }
 }
 
@@ -92,8 +92,7 @@ static int plan_rollback(const struct guards *guards, const struct guard *guard,
     int rc = guard_rollback_plan(&source, user, ret_rollback, err);
     const struct admin_prediction request = {.changes = ret_rollback->changes,
                                              .count = ret_rollback->count,
-                                             .namespace_ =
-                                                 text_at_or(guard->summary, "namespace", NULL)};
+                                             .namespace_ = guard->summary.namespace_};
     *ret_warnings = json_array();
     if (rc == RC_OK && request.count > 0) {
         json_t *impact = guards->control->ops->predict(guards->control, &request);
@@ -139,13 +138,12 @@ static char *find_lost_protection(const struct guards *guards, const struct guar
     }
     struct admin_prediction request = {.changes = rollback->changes,
                                        .count = rollback->count,
-                                       .namespace_ = text_at_or(guard->summary, "namespace", NULL),
+                                       .namespace_ = guard->summary.namespace_,
                                        .is_undo = true,
                                        .ignores_addresses = ignores_addresses};
     json_t *losses = guards->control->ops->predict(guards->control, &request);
     const char *loss = text_at_or(json_array_get(losses, 0), "message", NULL);
-    if (loss == NULL && request.namespace_ != NULL &&
-        !json_is_true(value_at(guard->summary, "isTenant"))) {
+    if (loss == NULL && request.namespace_ != NULL && !guard->summary.is_tenant) {
         json_decref(losses);
         request.namespace_ = NULL;
         losses = guards->control->ops->predict(guards->control, &request);
@@ -189,14 +187,14 @@ static void roll_back(const struct guards *guards, const struct guard *guard,
                         : NULL;
     if (refusal != NULL) {
         if (!may_wait) {
-            end_guard(guards, guard, "Failed", refusal, evidence);
+            end_guard(guards, guard, GUARD_STATE_FAILED, refusal, evidence);
         }
         mem_free(refusal);
     } else if (rc == RC_OK && rollback.count == 0 && !may_wait) {
-        end_guard(guards, guard, "Superseded", message, evidence);
+        end_guard(guards, guard, GUARD_STATE_SUPERSEDED, message, evidence);
     } else if (rc == RC_OK && rollback.count > 0) {
         struct row_batch rows = {0};
-        guard_add_end(guards, guard, "RolledBack", message, evidence, &rows);
+        guard_add_end(guards, guard, GUARD_STATE_ROLLED_BACK, message, evidence, &rows);
         rc = write_changes(guards->control, rollback.changes, rollback.count, &rows, &(uint64_t){0},
                            &err);
         row_batch_deinit(&rows);
@@ -209,7 +207,7 @@ static void roll_back(const struct guards *guards, const struct guard *guard,
     /* Other errors are about this node at this moment, so the next poll tries again. */
     if (rc == RC_INVALID || rc == RC_TOO_BIG || rc == RC_EXISTS || rc == RC_CORRUPT) {
         message = mem_printf("The rollback was refused: %s.", err.text);
-        end_guard(guards, guard, "Failed", message, evidence);
+        end_guard(guards, guard, GUARD_STATE_FAILED, message, evidence);
         mem_free(message);
     }
     guard_rollback_deinit(&rollback);
@@ -315,7 +313,7 @@ static void pass(const struct guards *guards, const struct guard *guard,
                          verdict->before.requests, missing)
             : mem_printf("Errors did not rise clearly: %.0f of %.0f requests failed.%s%s",
                          total->bad[GUARD_ERRORS], total->requests, denied, missing);
-    end_guard(guards, guard, "Passed", message, NULL);
+    end_guard(guards, guard, GUARD_STATE_PASSED, message, NULL);
     mem_free(message);
 }
 
@@ -323,19 +321,18 @@ static void decide(const struct guards *guards, struct guard *guard, const struc
 {
     /* A node that is cut off may see errors for that very reason. Half is enough, so that the
      * survivor of two nodes decides. */
-    size_t members = MIN(poll->members, (size_t)integer_at(guard->summary, "members"));
+    size_t members = MIN(poll->members, guard->summary.members);
     if (json_array_size(poll->responses) * 2 < members) {
         guard->suspicion = (struct guard_suspicion){0};
         return;
     }
-    if (guard_is_overdue(guard->summary)) {
-        end_guard(guards, guard, "Failed", GUARD_OVERDUE_MESSAGE, NULL);
+    if (guard_is_overdue(&guard->summary)) {
+        end_guard(guards, guard, GUARD_STATE_FAILED, GUARD_OVERDUE_MESSAGE, NULL);
         return;
     }
     uint64_t now_ms = time_wall_ms();
-    uint64_t started_ms = (uint64_t)integer_at(guard->summary, "startedMs");
-    uint64_t seconds = (now_ms - MIN(now_ms, started_ms)) / 1000;
-    bool is_over = now_ms >= (uint64_t)integer_at(guard->summary, "untilMs");
+    uint64_t seconds = (now_ms - MIN(now_ms, guard->summary.started_ms)) / 1000;
+    bool is_over = now_ms >= guard->summary.until_ms;
     size_t edited = 0;
     json_t *scope = remaining_scope(guards, guard, &edited);
     bool waits = edited > 0 && !is_over && has_successor(guards, guard, NULL);
@@ -361,7 +358,7 @@ static void decide(const struct guards *guards, struct guard *guard, const struc
         guard_release_evaluate(guards, guard, &verdict);
     }
     if (is_replaced && !is_confirmed && (is_over || guard->replaced_polls > REPLACED_POLLS)) {
-        end_guard(guards, guard, "Superseded",
+        end_guard(guards, guard, GUARD_STATE_SUPERSEDED,
                   "Every object of the change was edited again, so the guard cannot roll it back.",
                   verdict.is_ongoing ? verdict.evidence : NULL);
     } else if (is_confirmed || (is_over && verdict.is_worse)) {
@@ -446,8 +443,8 @@ static void guards_tick(void *self, struct control *control)
             continue;
         }
         if (!guard_load(guards, guard)) {
-            if (may_decide && rank == 0 && guard_is_overdue(guard->summary)) {
-                end_guard(guards, guard, "Failed", GUARD_OVERDUE_MESSAGE, NULL);
+            if (may_decide && rank == 0 && guard_is_overdue(&guard->summary)) {
+                end_guard(guards, guard, GUARD_STATE_FAILED, GUARD_OVERDUE_MESSAGE, NULL);
             }
             continue;
         }

@@ -275,9 +275,32 @@ enum {
 
 #define GUARD_OVERDUE_MESSAGE "Too few nodes were reachable to finish the guard. The change stays."
 
+/* The row has the name of the state. */
+enum guard_state {
+    GUARD_STATE_UNKNOWN, /* the row is missing or unreadable, or has a state of a newer version */
+    GUARD_STATE_WATCHING,
+    GUARD_STATE_PASSED,
+    GUARD_STATE_ROLLED_BACK,
+    GUARD_STATE_CANCELLED,
+    GUARD_STATE_SUPERSEDED,
+    GUARD_STATE_FAILED,
+};
+
+/* The row "ID". Its JSON is kept for output, so that the members of newer versions survive. */
+struct guard_summary {
+    json_t *json; /* NULL: the row is deleted, quarantined or unreadable */
+    enum guard_state state;
+    const char *namespace_; /* of all objects and watched routes, or NULL; borrowed from `json` */
+    uint64_t started_ms;    /* these two are wall times */
+    uint64_t until_ms;
+    size_t members; /* that were alive at the start */
+    size_t bytes;   /* of the undo record */
+    bool is_tenant; /* a namespace token made the write */
+};
+
 struct guard {
     char id[GUARD_ID_LEN + 1];
-    json_t *summary;  /* NULL: the row is deleted, quarantined or unreadable */
+    struct guard_summary summary;
     uint64_t seen_ms; /* monotonic: when this node first saw one of its rows */
 
     /* While it runs: */
@@ -322,6 +345,14 @@ void guard_release_evaluate(const struct guards *guards, const struct guard *gua
 
 /* ---- guard_rows.c ---- */
 
+const char *guard_state_name(enum guard_state state);
+
+/* The result borrows `json`, which may be NULL. Missing members count as zero. */
+struct guard_summary guard_summary_read(json_t *json);
+
+/* The guard's namespace, or "" if it has none. */
+const char *guard_namespace(const struct guard *guard);
+
 struct guard *guard_find(const struct guards *guards, const char *id);
 
 /* The live row "ID" plus `suffix`, or NULL. */
@@ -332,15 +363,15 @@ const struct row *guard_row(const struct guards *guards, const struct guard *gua
 bool guard_load(const struct guards *guards, struct guard *guard);
 
 /* Whether a running guard is past its grace period. */
-bool guard_is_overdue(const json_t *summary);
+bool guard_is_overdue(const struct guard_summary *summary);
 
 /* A new object for the API. */
-json_t *guard_show(json_t *summary);
+json_t *guard_show(const struct guard_summary *summary);
 
 void guard_add_json(const char *name, const json_t *value, uint32_t flags, struct row_batch *rows);
 
 /* Adds the rows that end a guard. `evidence` may be NULL. */
-void guard_add_end(const struct guards *guards, const struct guard *guard, const char *state,
+void guard_add_end(const struct guards *guards, const struct guard *guard, enum guard_state state,
                    const char *message, const char *evidence, struct row_batch *rows);
 
 /* Forgets deleted guards. With `deletes`, it deletes those beyond the retention, and the further
