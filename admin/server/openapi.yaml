@@ -869,6 +869,8 @@ schemas:
       message: {type: string, description: The state in words.}
       evidence: {type: string, description: The figures that show that traffic got worse.}
       rollbackWarnings: {type: array, items: {type: string}, description: Only when one running guard is read.}
+      rollbackImpact: {type: array, items: {$ref: "#/components/schemas/ImpactWarning"},
+        description: The rollbackWarnings with their kinds.}
       user: {type: string, description: The user who made the write.}
       namespace: {type: string, description: "The namespace to which the guard belongs, if any."}
       started: {type: string, format: date-time, description: When the guard started.}

@@ -6,6 +6,7 @@
 
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
+#include "proto/warning_kind.h"
 
 #include <string.h>
 #include <unistd.h>
@@ -30,6 +31,18 @@ static json_t *poll_guard(struct cli *cli, const char *id)
     return guard;
 }
 
+/* A node before 0.6 sends no kinds, so each of its warnings counts. */
+static bool rollback_may_lose_protection(const json_t *guard)
+{
+    const json_t *impact = value_at(guard, "rollbackImpact");
+    for (size_t i = 0; i < json_array_size(value_at(guard, "rollbackWarnings")); i++) {
+        if (warning_kind_named(text_at(json_array_get(impact, i), "kind")) != WARNING_TRAFFIC) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void print_start(struct cli *cli, const json_t *guard)
 {
     const json_t *routes = value_at(guard, "routes");
@@ -45,12 +58,7 @@ static void print_start(struct cli *cli, const json_t *guard)
                   text_at(guard, "until"));
     json_t *current = poll_guard(cli, text_at(guard, "id"));
     cli_print_texts(cli->err, "note: after a rollback, ", value_at(current, "rollbackWarnings"));
-    const json_t *warnings = value_at(current, "rollbackWarnings");
-    bool loses_protection = false;
-    for (size_t i = 0; i < json_array_size(warnings); i++) {
-        loses_protection |= strstr(text_of(json_array_get(warnings, i)), " protection") != NULL;
-    }
-    if (loses_protection &&
+    if (rollback_may_lose_protection(current) &&
         (cli->args.given & (OPTION_GUARD | OPTION_UNDO_PROTECTION)) == OPTION_GUARD) {
         (void)fputs(
             "note: a guard removes protection only with --undo-protection, or to restore an "

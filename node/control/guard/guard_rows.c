@@ -3,6 +3,7 @@
  */
 #include "node/control/guard/guards_int.h"
 
+#include "admin/server/impact_warnings.h"
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
@@ -94,8 +95,8 @@ static void stop_running(struct guard *guard)
     guard_undo_free(guard->undo);
     json_decref(guard->scope);
     guard_counts_free(&guard->counts.table);
-    json_decref(guard->warnings);
-    guard->warnings = NULL;
+    json_decref(guard->impact);
+    guard->impact = NULL;
     guard->undo = NULL;
     guard->scope = NULL;
     guard->is_running = false;
@@ -267,10 +268,13 @@ json_t *guard_ops_list(void *ctx, const char *namespace_, const char *id)
     }
     if (one[0] != NULL && json_array_size(items) > 0 && one[0]->is_running &&
         guard_load(guards, one[0])) {
-        if (one[0]->warnings == NULL) {
-            one[0]->warnings = guard_predict(guards, one[0]);
+        if (one[0]->impact == NULL) {
+            one[0]->impact = guard_predict(guards, one[0]);
         }
-        (void)json_object_set(json_array_get(items, 0), "rollbackWarnings", one[0]->warnings);
+        json_t *warnings = json_array();
+        impact_messages(one[0]->impact, warnings);
+        (void)json_object_set_new(json_array_get(items, 0), "rollbackWarnings", warnings);
+        (void)json_object_set(json_array_get(items, 0), "rollbackImpact", one[0]->impact);
     }
     mem_free(all);
     return items;

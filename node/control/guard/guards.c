@@ -7,7 +7,6 @@
  */
 #include "node/control/guard/guards_int.h"
 
-#include "admin/server/impact_warnings.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
@@ -84,7 +83,7 @@ static struct guard_undo_source source_of(const struct guards *guards, const str
 }
 
 static int plan_rollback(const struct guards *guards, const struct guard *guard, const char *user,
-                         struct guard_rollback *ret_rollback, json_t **ret_warnings,
+                         struct guard_rollback *ret_rollback, json_t **ret_impact,
                          struct err_info *err)
 {
     routing_flush(guards->control->routing);
@@ -93,10 +92,10 @@ static int plan_rollback(const struct guards *guards, const struct guard *guard,
     const struct admin_prediction request = {.changes = ret_rollback->changes,
                                              .count = ret_rollback->count,
                                              .namespace_ = guard->summary.namespace_};
-    *ret_warnings = json_array();
+    *ret_impact = json_array();
     if (rc == RC_OK && request.count > 0) {
         json_t *impact = guards->control->ops->predict(guards->control, &request);
-        impact_messages(impact, *ret_warnings);
+        (void)json_array_extend(*ret_impact, impact);
         json_decref(impact);
     }
     json_decref(source.groups);
@@ -107,10 +106,10 @@ json_t *guard_predict(const struct guards *guards, const struct guard *guard)
 {
     struct guard_rollback rollback;
     struct err_info err = {0};
-    json_t *warnings = NULL;
-    (void)plan_rollback(guards, guard, NULL, &rollback, &warnings, &err); /* then there are none */
+    json_t *impact = NULL;
+    (void)plan_rollback(guards, guard, NULL, &rollback, &impact, &err); /* then there are none */
     guard_rollback_deinit(&rollback);
-    return warnings;
+    return impact;
 }
 
 static char *describe_rollback(const struct guard_rollback *rollback)
@@ -169,19 +168,20 @@ static void roll_back(const struct guards *guards, const struct guard *guard,
                       const struct guard_verdict *verdict, bool may_wait)
 {
     const char *evidence = verdict->evidence;
-    json_t *warnings = NULL;
+    json_t *impact = NULL;
     struct guard_rollback rollback;
     struct err_info err = {0};
     char user[GUARD_ID_LEN + 8];
     (void)snprintf(user, sizeof(user), "guard %s", guard->id);
-    int rc = plan_rollback(guards, guard, user, &rollback, &warnings, &err);
+    int rc = plan_rollback(guards, guard, user, &rollback, &impact, &err);
     char *message = describe_rollback(&rollback);
-    for (size_t i = 0; i < MIN(json_array_size(warnings), (size_t)WARNINGS_MAX); i++) {
-        char *longer = mem_printf("%s Warning: %s.", message, text_of(json_array_get(warnings, i)));
+    for (size_t i = 0; i < MIN(json_array_size(impact), (size_t)WARNINGS_MAX); i++) {
+        char *longer =
+            mem_printf("%s Warning: %s.", message, text_at(json_array_get(impact, i), "message"));
         mem_free(message);
         message = longer;
     }
-    json_decref(warnings);
+    json_decref(impact);
     char *refusal = rc == RC_OK
                         ? find_lost_protection(guards, guard, &rollback, verdict->is_unreachable)
                         : NULL;

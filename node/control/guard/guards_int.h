@@ -307,7 +307,7 @@ struct guard {
     bool is_running;
     Skein__Rows__GuardUndo *undo; /* NULL: not readable yet */
     json_t *scope;                /* set together with undo */
-    json_t *warnings;             /* of a rollback, from when a user first asked; may be NULL */
+    json_t *impact;               /* of a rollback, from when a user first asked; may be NULL */
     struct guard_meter counts;
     uint64_t polled_ms; /* monotonic: when a node with a lower id last asked for the counts */
     struct guard_suspicion suspicion;
@@ -327,7 +327,8 @@ struct guards {
 
 /* ---- guards.c ---- */
 
-/* A new array with the impact warnings that a rollback would have now. The guard is loaded. */
+/* A new array with the impact that a rollback would have now, as impact_warnings.h describes it.
+ * The guard is loaded. */
 json_t *guard_predict(const struct guards *guards, const struct guard *guard);
 
 /* ---- guard_release.c ---- */

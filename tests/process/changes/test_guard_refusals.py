@@ -145,3 +145,17 @@ def test_a_failing_change_stays_whole_if_it_adds_protection(make_cluster, make_o
     assert [node.api.get("routes", name)["spec"].get("allowFrom") for name in ("field", "asked")] == [local, None]
     followed = node.ctl("guard", "wait", guards["field"]["id"])
     assert followed.returncode == 1 and "skeinctl rollback" in followed.stderr
+
+
+def test_the_cli_mentions_undo_protection_only_if_a_rollback_would_lose_some(site, make_origin):
+    node = site.owner
+    node.api.apply([backend("noted", make_origin("noted").address), route("noted", "noted.test", "noted"),
+                    backend("empty"), route("mended", "mended.test", "empty")])
+    for change, kind in ((route("noted", "noted.test", "noted", denyMethods=["TRACE"]), "methods"),
+                         (route("mended", "mended.test", "noted"), "traffic")):
+        started = node.ctl("apply", "-f", "-", "--guard", "10m", "--detach", "-o", "json", stdin=documents(change))
+        path = f"/v1/guards/{json.loads(started.stdout)['guard']['id']}"
+        shown = node.api.call("GET", path).json()
+        assert shown["rollbackImpact"] == [{"kind": kind, "message": text} for text in shown["rollbackWarnings"]] != []
+        assert ("--undo-protection" in started.stderr) == (kind != "traffic")
+        assert node.api.call("DELETE", path).json()["state"] == "Cancelled"
