@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-pytest.register_assert_rewrite("support")
+pytest.register_assert_rewrite("support", "process")
 
 from support import cpu_time, process_logs  # noqa: E402
 from support.resume import Resume  # noqa: E402

@@ -10,9 +10,9 @@ import urllib.request
 
 import pytest
 
+from process.admin.dashboard import visit
 from support.api import backend, route
 from support.browser import Browser
-from support.dashboard import visit
 from support.wait import SLOW, until
 
 _EVIL = "<img src=x onerror=\"document.title='taken'\"><script>document.title='taken'</script>"

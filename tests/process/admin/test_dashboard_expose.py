@@ -4,10 +4,10 @@ import contextlib
 
 import pytest
 
+from process.admin.dashboard import (confirm, discard, fill_expose, fixture_cluster, fixture_page,  # noqa: F401
+                                     sign_in, visit)
 from support.acme_nodes import fixture_pebble, validate_at  # noqa: F401
 from support.api import apply, backend, documents, route
-from support.dashboard import (confirm, discard, fill_expose, fixture_cluster, fixture_page, sign_in,  # noqa: F401
-                               visit)
 from support.pki import Pki, TlsScript, server_context
 from support.wait import until
 

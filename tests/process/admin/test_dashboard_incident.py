@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
+from process.admin.dashboard import fixture_cluster, fixture_page, loaded, sign_in, texts, visit  # noqa: F401
 from support.api import apply, backend, route
 from support.client import Load
-from support.dashboard import fixture_cluster, fixture_page, loaded, sign_in, texts, visit  # noqa: F401
 from support.origin import Origin
 from support.ports import free_port
 from support.wait import until

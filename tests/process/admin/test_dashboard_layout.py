@@ -10,10 +10,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from process.admin.dashboard import (confirm, discard, fill_expose, fixture_cluster, fixture_page, loaded,  # noqa: F401
+                                     sign_in, texts, visit)
 from support.api import apply, backend, documents, route, tcp_route
 from support.client import Load
-from support.dashboard import (confirm, discard, fill_expose, fixture_cluster, fixture_page, loaded,  # noqa: F401
-                               sign_in, texts, visit)
 from support.ports import free_port
 from support.wait import until
 from support.x509 import DAY, issue

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
+from process.admin.dashboard import (confirm, fixture_cluster, fixture_page, loaded, sign_in, texts,  # noqa: F401
+                                     wait_closed)
 from support.api import address_list, apply
-from support.dashboard import confirm, fixture_cluster, fixture_page, loaded, sign_in, texts, wait_closed  # noqa: F401
 
 pytestmark = [pytest.mark.scale, pytest.mark.timing, pytest.mark.xdist_group("dashboard_new")]
 

@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from process.admin.dashboard import (confirm, fixture_cluster, fixture_page, sign_in, texts, visit,  # noqa: F401
+                                     wait_closed)
 from support.api import apply, backend, policy, route, tcp_route, udp_route
 from support.client import Load
-from support.dashboard import confirm, fixture_cluster, fixture_page, sign_in, texts, visit, wait_closed  # noqa: F401
 from support.long_responses import fixture_origin  # noqa: F401
 from support.ports import free_port
 from support.waf_program import SkeinWaf

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from process.admin.dashboard import confirm, discard, fill_expose, fixture_cluster, fixture_page  # noqa: F401
 from support.api import apply, backend, route
-from support.dashboard import confirm, discard, fill_expose, fixture_cluster, fixture_page  # noqa: F401
 from support.https import https
 from support.pki import Pki
 from support.ports import free_port

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from process.admin.generate import Generator
 from support.api import route
-from support.generate import Generator
 from support.pki import Pki, server_context
 from support.ports import free_port
 from support.size import sized

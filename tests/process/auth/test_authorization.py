@@ -10,10 +10,10 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
+from process.auth.identity import captures, logged, settings, unique_path
 from support.api import apply, backend, documents, route
 from support.auth import EDGE, PLAIN, SECRET, Server, bearer, curl, explain, forward, jwks, login, send, site
 from support.client import send_raw
-from support.identity import captures, logged, settings, unique_path
 from support.tokens import EC, ED448, ED25519, RSA, token
 from support.x509 import issue
 

@@ -5,12 +5,12 @@ import json
 
 import pytest
 
+from process.auth.identity import captures, logged, settings, unique_path
 from support import h2
 from support.api import apply, backend, route
 from support.auth import EDGE, PLAIN, SECRET, Server, bearer, curl, forward, login, send, site
 from support.browser import Browser
 from support.client import send_raw
-from support.identity import captures, logged, settings, unique_path
 from support.ports import free_port
 from support.site import LONG_TIMEOUTS
 from support.x509 import issue

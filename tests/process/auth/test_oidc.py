@@ -8,12 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from process.auth.oidc_host import ProtectedHost
 from support import h2
 from support.api import backend, route
 from support.client import request
 from support.echo import ok
 from support.oidc import MockProvider, Visitor, as_json, query_of
-from support.oidc_host import ProtectedHost
 from support.pki import Pki, server_context
 from support.ports import free_port
 from support.problems import await_problem

@@ -6,10 +6,10 @@ from urllib.parse import parse_qsl
 import jwt
 import pytest
 
+from process.auth.oidc_host import ProtectedHost
 from support import releases
 from support.echo import ok
 from support.oidc import as_json, query_of
-from support.oidc_host import ProtectedHost
 from support.site import LONG_TIMEOUTS
 from support.wait import SLOW, until
 

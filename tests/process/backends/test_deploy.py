@@ -12,10 +12,10 @@ import time
 
 import pytest
 
+from process.backends.deployments import Command, HttpsLoad, addresses
 from support import releases
 from support.api import apply, backend, route, tcp_route, udp_route
 from support.cluster import Cluster
-from support.deployments import Command, HttpsLoad, addresses
 from support.name_server import NameServer
 from support.origin import Origin
 from support.pki import Pki, TlsScript, server_context

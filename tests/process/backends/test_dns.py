@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
+from process.backends.dns_lab import CHECK, Lab
 from support.api import backend, documents, route
 from support.cluster import BIN
-from support.dns_lab import CHECK, Lab
 from support.netns import private_network
 from support.non_owner import start_sharded
 from support.wait import until

@@ -8,10 +8,10 @@ from typing import Any, Iterator
 
 import pytest
 
+from process.backends.dns_lab import CHECK, Lab
 from support import name_server as dns
 from support.api import backend, documents, route
 from support.cluster import skeinctl
-from support.dns_lab import CHECK, Lab
 from support.name_server import NameServer, Reply, error
 from support.netns import private_network
 from support.pki import Pki, TlsScript, server_context

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
+from process.backends.dns_lab import CHECK, Lab
 from support.api import tcp_route
-from support.dns_lab import CHECK, Lab
 from support.netns import private_network
 from support.ports import free_port
 from support.proxy_driver import Script

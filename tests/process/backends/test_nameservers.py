@@ -2,8 +2,8 @@
 
 import pytest
 
+from process.backends.dns_lab import Lab
 from support.api import route
-from support.dns_lab import Lab
 from support.failing_endpoint import FailingEndpoint
 from support.name_server import NameServer, service
 from support.netns import private_network

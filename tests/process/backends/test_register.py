@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
+from process.backends.deployments import Command, addresses
 from support import gossip_filter
 from support.api import apply, backend, route
 from support.client import Load
 from support.cluster import SKEINCTL, TOP, Cluster
-from support.deployments import Command, addresses
 from support.netns import private_network
 from support.origin import Origin
 from support.ports import free_port

@@ -10,8 +10,8 @@ import time
 
 import pytest
 
+from process.backends.asker import asker
 from support.api import backend, documents, route
-from support.asker import asker
 from support.checked import Checked
 from support.cluster import Cluster
 from support.ports import free_port

@@ -13,8 +13,8 @@ import time
 
 import pytest
 
+from process.changes.live import Traffic
 from support.api import documents
-from support.live import Traffic
 from support.ports import free_port
 from support.size import sized
 from support.wait import SLOW, until

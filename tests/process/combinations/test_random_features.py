@@ -14,9 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from process.combinations.feature_traffic import (ABORTED, HOSTS, Visit, add_routes, requests_in_flight, run_changes,
+                                                  run_moves)
 from support import features
 from support.feature_site import TCP_CLIENTS, Client, FeatureSite
-from support.feature_traffic import ABORTED, HOSTS, Visit, add_routes, requests_in_flight, run_changes, run_moves
 from support.size import sized
 from support.wait import until
 

@@ -15,12 +15,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from process.combinations.feature_traffic import HOSTS, add_routes, requests_in_flight, run_changes, run_moves
+from process.combinations.soak_clients import PROTECTED, IntruderVisit, SoakVisit, run_visits
+from process.combinations.soak_site import SoakSite
 from support.feature_site import TCP_CLIENTS
-from support.feature_traffic import HOSTS, add_routes, requests_in_flight, run_changes, run_moves
 from support.link import slow_link
 from support.problems import assert_no_incident
-from support.soak_clients import PROTECTED, IntruderVisit, SoakVisit, run_visits
-from support.soak_site import SoakSite
 from support.wait import SLOW, until
 
 pytestmark = pytest.mark.soak

@@ -5,7 +5,8 @@ import subprocess
 
 import pytest
 
-from support import h3, untidy
+from process.http import untidy
+from support import h3
 from support.api import backend
 from support.h2_site import HttpSite
 from support.ports import free_port

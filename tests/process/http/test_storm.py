@@ -12,7 +12,8 @@ import time
 
 import pytest
 
-from support import chaos, storm
+from process.http import storm
+from support import chaos
 from support.api import documents, route, tcp_route
 from support.exposition import parse
 from support.ports import free_port

@@ -5,10 +5,11 @@ import shutil
 
 import pytest
 
-from support import h2, untidy
+from process.http import untidy
+from process.http.untidy import BODY, CHUNKED, CHUNKS, LENGTH, response
+from support import h2
 from support.api import backend
 from support.proxy_driver import Script, dial, get
-from support.untidy import BODY, CHUNKED, CHUNKS, LENGTH, response
 from support.wait import until
 
 FIELDS = rb"([\w-]+:[\t -~\x80-\xff]*\r\n)*\r\n"

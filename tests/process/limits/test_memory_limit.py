@@ -8,10 +8,10 @@ from http.client import HTTPException
 
 import pytest
 
+from process.limits.memory_limit import MemoryLimit
 from support import h2
 from support.api import backend, documents, route
 from support.client import Load
-from support.memory_limit import MemoryLimit
 from support.problems import await_problem, problems
 from support.proxy_driver import OK, Script, dial
 from support.site import LONG_TIMEOUTS

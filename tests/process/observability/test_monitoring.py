@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from support import exposition, metrics_page
+from process.observability import metrics_page
+from support import exposition
 from support.acme_nodes import certificate
 from support.api import backend, route, tcp_route
 from support.cluster import TOP, Node

@@ -5,14 +5,14 @@ import json
 
 import pytest
 
+from process.routing.balancers import (AUTH, EDGE, HTTP_BALANCER, OFFICE, OUTSIDE, TCP_BALANCER, apply, ask, connect,
+                                       exchange, explain, fixed)
+from process.routing.balancers import fixture_node, fixture_nodes  # noqa: F401
 from support import h2
 from support.api import backend, documents, route
-from support.balancers import (AUTH, EDGE, HTTP_BALANCER, OFFICE, OUTSIDE, TCP_BALANCER, apply, ask, connect, exchange,
-                               explain, fixed)
 from support.proxy_driver import Script
 from support.wait import until
 
-from support.balancers import fixture_node, fixture_nodes  # noqa: F401
 
 CDN, INNER, NAME = "127.0.30.1", "127.0.30.2", "CF-Connecting-IP"
 SOURCE = {"trustedProxies": ["127.0.30.0/24"], "header": NAME}

@@ -6,15 +6,15 @@ import ssl
 
 import pytest
 
+from process.routing.balancers import (AUTH, HTTP_BALANCER, LAB, NETWORKS, OFFICE, OUTSIDE, TCP_BALANCER, apply, ask,
+                                       connect, exchange, explain, fixed, office_or_password)
+from process.routing.balancers import fixture_node, fixture_nodes  # noqa: F401
 from support import future, h2, releases
 from support.api import backend, documents, route
-from support.balancers import (AUTH, HTTP_BALANCER, LAB, NETWORKS, OFFICE, OUTSIDE, TCP_BALANCER, apply, ask, connect,
-                               exchange, explain, fixed, office_or_password)
 from support.origin import Origin
 from support.pki import Pki, server_context
 from support.wait import until
 
-from support.balancers import fixture_node, fixture_nodes  # noqa: F401
 
 PASSWORD = {"Authorization": "Basic " + base64.b64encode(b"ann:open-sesame").decode()}
 PASSTHROUGH = {"termination": "Passthrough"}

@@ -7,11 +7,11 @@ import http.client
 import socket
 import zlib
 
+from process.combinations.feature_traffic import ABORTED, HOSTS, Visit, WrongBody, check
+from process.combinations.soak_journal import Request
 from support import features, h2
 from support.feature_site import TCP_CLIENTS, Client
-from support.feature_traffic import ABORTED, HOSTS, Visit, WrongBody, check
 from support.link import Link
-from support.soak_journal import Request
 
 PROTECTED = [name for name, required in HOSTS.items() if required]
 RECONNECTS = 3  # a sign-in has two requests, and an owner may drain each new connection between them

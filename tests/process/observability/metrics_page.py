@@ -77,7 +77,7 @@ GROUPS = [
 def group_of(name: str) -> str:
     matches = [(len(prefix), title) for title, _, prefixes in GROUPS for prefix in prefixes.split()
                if name.removeprefix("skein_").startswith(prefix)]
-    assert matches, f"add the prefix of {name} to GROUPS in tests/support/metrics_page.py"
+    assert matches, f"add the prefix of {name} to GROUPS in tests/process/observability/metrics_page.py"
     return max(matches)[1]
 
 

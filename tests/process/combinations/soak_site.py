@@ -7,12 +7,12 @@ import signal
 import zlib
 from pathlib import Path
 
+from process.combinations.soak_journal import Journal
 from support import process_logs
 from support.api import address_list, apply
 from support.chaos import is_sanitized
 from support.feature_site import FeatureSite
 from support.link import Link
-from support.soak_journal import Journal
 from support.upgrade import Generations
 from support.wait import SLOW, until
 
