@@ -6,7 +6,8 @@ X(BackendMissing, BackendMissing, NOTICE, PROBLEM_ON_REQUEST,
   "Create the Backend, correct its name in the routes, or extend its `allowNamespaces`.")
 X(BackendEmpty, BackendMissing, NOTICE, PROBLEM_ON_REQUEST,
   "A Backend has routes, but no usable endpoint.",
-  "Add an endpoint with `skeinctl endpoint add`, or repair or undrain one.")
+  "Add an endpoint with `skeinctl endpoint add`, or repair or undrain one. "
+  "`skeinctl describe backend` shows if one is denied.")
 X(NodeDrained, NodeDrained, NOTICE, PROBLEM_ON_REQUEST, "A node is drained.",
   "Run `skeinctl undrain NODE` when its maintenance is over.")
 X(NodeUnavailable, NodeDrained, NOTICE, PROBLEM_ON_REQUEST,

@@ -5,7 +5,8 @@ X(EndpointUnresolved, EndpointUnresolved, WARNING, 0,
 X(EndpointDown, EndpointUnresolved, WARNING, 0, "An endpoint fails its health check.",
   "Repair or remove the endpoint, or correct the `healthCheck` of its Backend.")
 X(EndpointUnreachable, EndpointUnresolved, WARNING, 0, "Connections to an endpoint fail.",
-  "Start the application, check its address and the firewall, or remove the endpoint.")
+  "Start the application, check its address and any firewall or socket permissions, or "
+  "remove the endpoint.")
 X(EndpointHanging, EndpointUnresolved, WARNING, PROBLEM_NEEDS_TRAFFIC,
   "An endpoint accepts requests and does not respond.",
   "Restart the application, or take it out with `skeinctl drain endpoint BACKEND/ADDRESS`.")

@@ -217,6 +217,19 @@ static int check_admin_socket(struct preflight *check)
     return error == 0 ? NODE_EXIT_OK : fail(check, NODE_EXIT_SOFTWARE, "admin.unix", path, error);
 }
 
+static int check_socket_folders(struct preflight *check)
+{
+    const struct text_list *folders = &check->settings->socket_folders;
+    for (size_t i = 0; i < folders->count; i++) {
+        struct stat info;
+        if (stat(folders->items[i], &info) == 0 && !S_ISDIR(info.st_mode)) {
+            log_warn("an entry of node.socketFolders is not a folder", "path=%s",
+                     folders->items[i]);
+        }
+    }
+    return NODE_EXIT_OK;
+}
+
 static int check_gossip(struct preflight *check)
 {
     const struct gossip_net_config config = {.bind = check->resolved->cluster_bind,
@@ -344,7 +357,7 @@ int preflight_run(const struct settings *settings, const struct settings_resolve
 {
     static int (*const steps[])(struct preflight *) = {
         check_openssl,      check_keys,  check_data_folder, check_gossip,  check_peer_addresses,
-        check_admin_socket, check_ports, check_access_log,  check_key_log,
+        check_admin_socket, check_ports, check_access_log,  check_key_log, check_socket_folders,
     };
     struct preflight check = {
         .settings = settings, .resolved = resolved, .inherited = inherited, .err = err};

@@ -17,6 +17,10 @@ int socket_path_check(const char *path, struct err_info *err)
                        len, SOCKET_PATH_MAX);
     }
     for (size_t i = 0; i < len; i++) {
+        if (!is_path_character(path[i]) && path[i] > ' ' && path[i] <= '~') {
+            return err_set(err, RC_INVALID,
+                           "the path has \"%c\"; use letters, digits and /._-+@:=~", path[i]);
+        }
         if (!is_path_character(path[i])) {
             return err_set(err, RC_INVALID,
                            "the path has the byte 0x%02X; use letters, digits and /._-+@:=~",
@@ -29,7 +33,7 @@ int socket_path_check(const char *path, struct err_info *err)
     for (const char *slash = path; slash != NULL; slash = strchr(slash + 1, '/')) {
         size_t segment = strcspn(slash + 1, "/");
         if (segment == 0) {
-            return err_set(err, RC_INVALID, "\"%s\" has a doubled or final /", path);
+            return err_set(err, RC_INVALID, "\"%s\" has a doubled or final /; remove it", path);
         }
         if (segment <= 2 && strspn(slash + 1, ".") == segment) {
             return err_set(err, RC_INVALID, "\"%s\" has a . or .. segment", path);

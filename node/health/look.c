@@ -411,7 +411,7 @@ enum look_result look_start(const struct look_ask *ask, struct look **ret_look,
 const char *look_waits_for(const struct look *look)
 {
     if (!look->connected) {
-        return "connect";
+        return look->addr.socket != NULL ? "connect to a full listen queue" : "connect";
     }
     if (look->steps != NULL && look->asked) {
         return "expected response";

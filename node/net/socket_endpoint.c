@@ -4,6 +4,7 @@
 #include "node/net/socket_endpoint.h"
 
 #include "node/base/check.h"
+#include "node/base/hash.h"
 #include "node/base/kernel_file.h"
 
 #include <fcntl.h>
@@ -12,7 +13,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { LINKS_MAX = 8, FD_PATH_MAX = 32 };
+enum { LINKS_MAX = 8, KERNEL_LINKS_MAX = 40, FD_PATH_MAX = 32 };
 
 static struct {
     char *const *folders;
@@ -116,6 +117,12 @@ bool socket_folder_location(const char *folder, char out[PATH_MAX])
     return resolve_folder(folder, strlen(folder), out);
 }
 
+const char *socket_path_without_var(const char *path)
+{
+    return socket_path_is_within(path, "/var/run", strlen("/var/run")) ? path + strlen("/var")
+                                                                       : path;
+}
+
 /* ---- boundaries ---- */
 
 static bool is_written_in_folder(const char *path)
@@ -191,7 +198,7 @@ static bool is_own(const struct stat *socket)
 
 /* ---- one socket ---- */
 
-static int verify(int fd, const char *path, const char *grant)
+static int verify(int fd, const char *path, const char *grant, uint64_t *ret_file)
 {
     char real[PATH_MAX];
     struct stat info, named;
@@ -212,7 +219,46 @@ static int verify(int fd, const char *path, const char *grant)
     if (!S_ISSOCK(info.st_mode)) {
         return ENOTSOCK;
     }
+    *ret_file = hash_mix64(info.st_dev) ^ info.st_ino;
     return is_own(&info) ? SOCKET_IS_OWN : 0;
+}
+
+/* Writes the longest beginning of `path` that exists into `part`, and its real location with the
+ * rest of `path` into `real`. */
+static bool locate_missing(const char *path, char real[PATH_MAX], char part[PATH_MAX])
+{
+    (void)snprintf(part, PATH_MAX, "%s", path);
+    int folder = -1;
+    for (char *slash; folder < 0 && (slash = strrchr(part, '/')) != NULL;) {
+        *slash = '\0';
+        folder = open(slash == part ? "/" : part, O_PATH | O_CLOEXEC);
+    }
+    if (folder < 0) {
+        return false;
+    }
+    bool is_found = real_location(folder, real);
+    (void)close(folder); /* it is only a path */
+    if (is_found) {
+        size_t len = real[1] != '\0' ? strlen(real) : 0;
+        (void)snprintf(real + len, PATH_MAX - len, "%s", path + strlen(part));
+    }
+    return is_found;
+}
+
+/* Replaces the first link in a result of locate_missing with its target. False: it has none. */
+static bool follow_dangling(const char *real, char out[PATH_MAX])
+{
+    char link[PATH_MAX], target[PATH_MAX];
+    for (const char *name = real; *name == '/';) {
+        const char *rest = strchrnul(name + 1, '/');
+        (void)snprintf(link, sizeof(link), "%.*s", (int)(rest - real), real);
+        if (read_link(AT_FDCWD, link, target)) {
+            int kept = target[0] == '/' ? 0 : (int)(name + 1 - real);
+            return snprintf(out, PATH_MAX, "%.*s%s%s", kept, real, target, rest) < PATH_MAX;
+        }
+        name = rest;
+    }
+    return false;
 }
 
 /* Explains a path that cannot be opened. The result for one outside the boundaries is the same as
@@ -222,34 +268,26 @@ static int explain_failure(const char *path, const char *grant, int error)
     if (error == EMFILE || error == ENFILE || error == ENOMEM) {
         return error;
     }
-    char part[SOCKET_PATH_MAX + 1];
-    (void)snprintf(part, sizeof(part), "%s", path);
-    int folder = -1;
-    for (char *slash; folder < 0 && (slash = strrchr(part, '/')) != NULL;) {
-        *slash = '\0';
-        folder = open(slash == part ? "/" : part, O_PATH | O_CLOEXEC);
-    }
-    if (folder < 0) {
+    char real[PATH_MAX], part[PATH_MAX], target[PATH_MAX];
+    if (!locate_missing(path, real, part)) {
         return SOCKET_UNVERIFIED;
     }
-    char real[PATH_MAX];
-    bool is_found = real_location(folder, real);
-    (void)close(folder); /* it is only a path */
-    if (!is_found) {
-        return SOCKET_UNVERIFIED;
+    bool has_folder = is_written_in_folder(part);
+    for (unsigned i = 0; i < KERNEL_LINKS_MAX && follow_dangling(real, target); i++) {
+        if (!locate_missing(target, real, part)) {
+            return SOCKET_UNVERIFIED;
+        }
     }
-    size_t len = real[1] != '\0' ? strlen(real) : 0;
-    (void)snprintf(real + len, sizeof(real) - len, "%s", path + strlen(part));
     int refusal = check_location(path, real, grant);
     /* A folder that is missing cannot be resolved. */
-    if (refusal == SOCKET_LEAVES_FOLDER && !is_written_in_folder(part)) {
+    if (refusal == SOCKET_LEAVES_FOLDER && !has_folder) {
         refusal = is_granted(path, grant) ? 0 : SOCKET_NOT_GRANTED;
     }
     return refusal != 0 ? refusal : error;
 }
 
 /* Connects `fd`, or only checks the permission if that is -1. */
-static int reach(int fd, const struct endpoint_addr *addr)
+static int reach(int fd, const struct endpoint_addr *addr, uint64_t *ret_file)
 {
     const char *path = socket_path_of(addr->socket);
     if (path == NULL || config.folder_count == 0) {
@@ -259,7 +297,7 @@ static int reach(int fd, const struct endpoint_addr *addr)
     if (file < 0) {
         return explain_failure(path, addr->grant, errno);
     }
-    int error = verify(file, path, addr->grant);
+    int error = verify(file, path, addr->grant, ret_file);
     if (error == 0) {
         struct sockaddr_un name = {.sun_family = AF_UNIX};
         fd_path(file, name.sun_path);
@@ -279,7 +317,7 @@ int socket_endpoint_open(void)
 int socket_endpoint_connect(int fd, const struct endpoint_addr *addr)
 {
     ASSERT(fd >= 0);
-    int error = reach(fd, addr);
+    int error = reach(fd, addr, &(uint64_t){0});
     if (error != 0) {
         return error;
     }
@@ -293,7 +331,31 @@ int socket_endpoint_connect(int fd, const struct endpoint_addr *addr)
 
 int socket_endpoint_inspect(const struct endpoint_addr *addr)
 {
-    return reach(-1, addr);
+    return reach(-1, addr, &(uint64_t){0});
+}
+
+uint64_t socket_endpoint_file(const struct endpoint_addr *addr)
+{
+    uint64_t file = SOCKET_FILE_UNKNOWN;
+    int error = reach(-1, addr, &file);
+    if (error == ENOENT || error == ENOTDIR || error == EMFILE || error == ENFILE ||
+        error == ENOMEM) {
+        return SOCKET_FILE_UNKNOWN;
+    }
+    return error == 0 ? file : SOCKET_FILE_REFUSED;
+}
+
+bool socket_endpoint_seems_granted(const struct endpoint_addr *addr)
+{
+    if (strcmp(addr->grant, SOCKET_GRANT_ALL) == 0) {
+        return true;
+    }
+    int error = socket_endpoint_inspect(addr);
+    if (error != SOCKET_NOT_ALLOWED) {
+        return error != SOCKET_NOT_GRANTED;
+    }
+    const char *path = socket_path_of(addr->socket);
+    return is_granted(path, addr->grant) || is_granted(socket_path_without_var(path), addr->grant);
 }
 
 const char *socket_endpoint_error_text(int error)
@@ -304,7 +366,7 @@ const char *socket_endpoint_error_text(int error)
     case SOCKET_LEAVES_FOLDER:
         return "a symbolic link leads out of node.socketFolders";
     case SOCKET_NOT_GRANTED:
-        return "its real location is not in endpointPolicy.sockets";
+        return "it lies or leads outside endpointPolicy.sockets, so an admin must grant it";
     case SOCKET_IS_OWN:
         return "it is one of the node's own sockets";
     case SOCKET_UNVERIFIED:
@@ -318,6 +380,8 @@ const char *socket_endpoint_error_text(int error)
                "it";
     case ECONNREFUSED:
         return "no process listens on it";
+    case EAGAIN:
+        return "its listen queue is full";
     case ENOTSOCK:
         return "it is not a socket";
     case EPROTOTYPE:

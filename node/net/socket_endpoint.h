@@ -38,8 +38,20 @@ MUST_CHECK int socket_endpoint_connect(int fd, const struct endpoint_addr *addr)
 /* Makes the checks of socket_endpoint_connect without a connect. Returns 0 or an error. */
 int socket_endpoint_inspect(const struct endpoint_addr *addr);
 
+enum { SOCKET_FILE_UNKNOWN, SOCKET_FILE_REFUSED };
+
+/* Identifies the socket that the path leads to now. One that is missing is SOCKET_FILE_UNKNOWN. */
+uint64_t socket_endpoint_file(const struct endpoint_addr *addr);
+
+/* Predicts whether the grant covers the socket. A node that does not allow the socket's folder can
+ * judge only by the written path. */
+bool socket_endpoint_seems_granted(const struct endpoint_addr *addr);
+
 /* Writes the real location of an allowed folder. False: it cannot be resolved now. */
 bool socket_folder_location(const char *folder, char out[PATH_MAX]);
+
+/* A node cannot follow the links of another machine, but /var/run leads to /run everywhere. */
+const char *socket_path_without_var(const char *path);
 
 /* Describes an error of these functions, as a static clause about the socket. */
 const char *socket_endpoint_error_text(int error);

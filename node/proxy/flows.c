@@ -220,6 +220,8 @@ void flow_failure_text(const struct flow_failure *failure, const char *endpoint,
     } else if (connecting && failure->error > 0 && socket_path_of(endpoint) != NULL) {
         (void)snprintf(out, size, "cannot connect to %s: %s", endpoint,
                        socket_endpoint_error_text(failure->error));
+    } else if (failure->reason == REASON_CONNECT_TIMEOUT && socket_path_of(endpoint) != NULL) {
+        (void)snprintf(out, size, "%s (%s); its listen queue may be full", text, endpoint);
     } else if (connecting && failure->error == ECONNREFUSED) {
         (void)snprintf(out, size, "connection refused by %s", endpoint);
     } else if (connecting && failure->error > 0) {

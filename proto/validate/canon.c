@@ -407,6 +407,12 @@ int endpoint_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
 static int socket_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
                                     struct err_info *err)
 {
+    if (strstr(text, "://" SOCKET_SCHEME "/") != NULL) {
+        return err_set(err, RC_INVALID,
+                       "\"%.80s\" has a scheme; remove it, and write a Unix socket as "
+                       "unix:/run/app/web.sock. The Backend sets the protocol and TLS",
+                       text);
+    }
     if (strncasecmp(text, SOCKET_SCHEME, strlen(SOCKET_SCHEME)) != 0) {
         return err_set(err, RC_INVALID, "\"%.80s\": write a Unix socket as unix:/run/app/web.sock",
                        text);
@@ -433,7 +439,9 @@ static int socket_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_
 int backend_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
                               struct err_info *err)
 {
-    if (text[0] == '/' || address_is_unix_socket(text)) {
+    const char *colon = strchr(text, ':');
+    bool has_path_for_port = colon != NULL && colon[1] == '/' && colon[2] != '/';
+    if (text[0] == '/' || has_path_for_port || address_is_unix_socket(text)) {
         return socket_address_canonical(text, out, err);
     }
     return strstr(text, "://") == NULL

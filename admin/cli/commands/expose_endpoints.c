@@ -164,8 +164,10 @@ static int set_server_name(struct cli *cli, json_t *backend, const json_t *endpo
     return has_names || strcmp(text_at_or(tls, "verify", "Full"), "Full") != 0
                ? CLI_OK
                : cli_fail(cli, CLI_USAGE,
-                          "the addresses have no common DNS name or IPv4 address to verify; give "
-                          "the name in their certificates with --endpoint-name");
+                          "%s; give the name in their certificates with --endpoint-name",
+                          socket_path_of(text_at(json_array_get(endpoints, 0), "address")) != NULL
+                              ? "Unix sockets have no name to verify"
+                              : "the addresses have no common DNS name or IPv4 address to verify");
 }
 
 int expose_set_backend_tls(struct cli *cli, enum expose_scheme scheme, json_t *backend,

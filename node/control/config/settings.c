@@ -7,6 +7,7 @@
 #include "node/control/config/settings.h"
 
 #include "node/base/check.h"
+#include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/paths.h"
 #include "node/base/user_text.h"
@@ -74,14 +75,20 @@ static bool means_on(const char *text)
     return (bool_parse(text, &on) && on) || keyword_matches(text, "enabled");
 }
 
-static int refuse_unknown(const char *path, const char *where, struct err_info *err)
+static const char *nearest_setting(const char *path)
 {
     struct near near = {.word = path};
     for (size_t i = 0; i < settings_count; i++) {
         near_try(&near, settings_table[i].path);
     }
-    return near.best != NULL
-               ? err_set(err, RC_INVALID, "%s is not a setting; did you mean %s?", where, near.best)
+    return near.best;
+}
+
+static int refuse_unknown(const char *path, const char *where, struct err_info *err)
+{
+    const char *meant = nearest_setting(path);
+    return meant != NULL
+               ? err_set(err, RC_INVALID, "%s is not a setting; did you mean %s?", where, meant)
                : err_set(err, RC_INVALID, "%s is not a setting (skeind --help lists them)", where);
 }
 
@@ -227,13 +234,29 @@ static const struct setting *setting_find(const char *path, size_t len)
     return NULL;
 }
 
+/* Other programs have variables that begin with SKEIN_, so only the likely mistake is reported: a
+ * name without the underscores between the words of a key. */
+static void warn_of_misspelled_variable(const char *path, const char *name)
+{
+    char joined[64];
+    (void)snprintf(joined, sizeof(joined), "SKEIN_%s", path);
+    for (char *at = joined; *at != '\0'; at++) {
+        *at = (char)(*at == '.' ? '_' : toupper((unsigned char)*at));
+    }
+    if (getenv(joined) != NULL) {
+        log_warn("an environment variable is ignored", "name=%s meant=%s", joined, name);
+    }
+}
+
 static int load_environment(struct settings *settings, struct err_info *err)
 {
     for (size_t i = 0; i < settings_count; i++) {
         char name[64];
         setting_variable_name(settings_table[i].path, name, sizeof(name));
         const char *text = getenv(name);
-        if (text != NULL) {
+        if (text == NULL) {
+            warn_of_misspelled_variable(settings_table[i].path, name);
+        } else {
             int rc = assign(settings, &settings_table[i], text, name, err);
             if (rc != RC_OK) {
                 return rc;
@@ -319,6 +342,13 @@ static int load_flags(int argc, char **argv, struct settings *settings, struct e
         const struct setting *setting = setting_find(flag, len);
         bool is_config = len == strlen("config") && strncmp(flag, "config", len) == 0;
         if (setting == NULL && !is_config) {
+            char path[80];
+            (void)snprintf(path, sizeof(path), "%.*s", (int)len, flag);
+            const char *meant = nearest_setting(path);
+            if (meant != NULL) {
+                return err_set(err, RC_INVALID, "--%s is not a flag; did you mean --%s?", path,
+                               meant);
+            }
             return err_set(err, RC_INVALID, "--%.80s is not a flag; skeind --help lists them",
                            flag);
         }

@@ -208,6 +208,17 @@ static int check_socket_folders(const struct text_list *folders, struct err_info
     }
     for (size_t i = 0; i < folders->count; i++) {
         struct err_info cause;
+        if (strstr(folders->items[i], ":/") != NULL) {
+            return err_set(
+                err, RC_INVALID,
+                "node.socketFolders: \"%.80s\": give only paths, and separate them with commas",
+                folders->items[i]);
+        }
+        if (strcmp(folders->items[i], "/") == 0) {
+            return err_set(err, RC_INVALID,
+                           "node.socketFolders: / would allow every socket of the machine; name "
+                           "the application's folder");
+        }
         if (socket_path_check(folders->items[i], &cause) != RC_OK) {
             return err_set(err, RC_INVALID, "node.socketFolders: %s", cause.text);
         }

@@ -12,6 +12,7 @@
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_rules.h"
 #include "node/control/routing/routing_tls.h"
+#include "node/net/socket_endpoint.h"
 #include "proto/validate/validate.h"
 
 #include <stdio.h>
@@ -59,7 +60,8 @@ bool endpoint_is_usable(const struct endpoint_node *node)
     struct proxy_endpoint offer;
     const struct endpoint_addr addr = node_addr(node);
     return node_offers(node, &offer) && offer.weight > 0 && !offer.draining &&
-           (node->host != NULL || egress_allows(node, &addr));
+           (node->host != NULL || egress_allows(node, &addr)) &&
+           (!node->is_socket || socket_endpoint_seems_granted(&addr));
 }
 
 void preview_reads_endpoints(const struct preview *preview, const char *backend)

@@ -179,9 +179,10 @@ static void log_lasting(struct problems *problems, uint64_t now_ms)
             log_limit_pass(&problems->log_limit, LOG_BURST, &left_out)) {
             at->logged = record->severity;
             log_write(record->severity > SEVERITY_NOTICE ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
-                      "problem found", "code=%s severity=%s kind=%s id=%s reason=\"%s\"",
+                      "problem found", "code=%s severity=%s kind=%s id=%s%s%s reason=\"%s\"",
                       record->code_name, problem_severity_name(record->severity), record->kind,
-                      record->subject, record->message);
+                      record->subject, record->backend[0] != '\0' ? " backend=" : "",
+                      record->backend, record->message);
         }
     }
 }

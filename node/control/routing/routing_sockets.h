@@ -18,4 +18,10 @@ void routing_each_socket(const struct routing *routing, const char *backend,
 /* Why this node cannot use the socket. The text is static; NULL: it can, or `id` is no socket. */
 const char *routing_socket_problem(const struct routing *routing, const char *id);
 
+/* Whether this node sends requests to the socket itself. */
+bool routing_serves_socket(const struct routing *routing, const char *id);
+
+/* Retires the keep-alive connections of a socket whose path now leads elsewhere, or is refused. */
+void routing_follow_socket(struct routing *routing, const char *id);
+
 #endif

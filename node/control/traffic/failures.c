@@ -245,7 +245,7 @@ void failures_outdate(struct failing_route *table, const json_t *changes)
     for (struct failing_route *route = table; route != NULL; route = route->hh.next) {
         const json_t *ticks[] = {
             json_object_getn(changes, route->key, flow_key_prefix(route->key, 2)),
-            json_object_get(changes, route->backend)};
+            json_object_get(changes, route->backend), json_object_get(changes, "\tShard")};
         for (size_t i = 0; i < ARRAY_LEN(ticks); i++) {
             route->outdated_tick =
                 MAX(route->outdated_tick, (uint64_t)json_integer_value(ticks[i]));

@@ -87,6 +87,7 @@ static bool visit_socket(void *arg, const char *id)
     const char *before = text_of(json_object_get(sockets->previous, id));
     const char *now = before;
     if (position >= sockets->first && position < sockets->first + INSPECTIONS_PER_TICK) {
+        routing_follow_socket(sockets->control->routing, id);
         now = routing_socket_problem(sockets->control->routing, id);
         now = now != NULL ? now : "";
     }
@@ -144,24 +145,20 @@ void socket_reports_tick(struct socket_reports *sockets)
 
 /* ---- showing ---- */
 
-/* This node cannot follow the links of another machine, but that one is everywhere. */
-static const char *without_var(const char *path)
+/* A grant also has an effect if it contains an allowed folder. */
+static bool some_node_allows(const struct socket_reports *sockets, const char *address,
+                             bool is_grant)
 {
-    return socket_path_is_within(path, "/var/run", strlen("/var/run")) ? path + strlen("/var")
-                                                                       : path;
-}
-
-static bool some_node_allows(const struct socket_reports *sockets, const char *address)
-{
-    const char *path = without_var(socket_path_of(address));
+    const char *path = socket_path_without_var(socket_path_of(address));
     bool is_allowed = false;
     for (size_t i = 0; i < 2 * (size_t)SOCKET_FOLDERS_MAX && !is_allowed; i++) {
         char subject[SUBJECT_MAX];
         json_t *folders = reports_about(sockets->reports, folder_subject(i, subject));
         for (void *at = json_object_iter(folders); at != NULL;
              at = json_object_iter_next(folders, at)) {
-            const char *folder = without_var(json_object_iter_key(at));
-            is_allowed |= socket_path_is_within(path, folder, strlen(folder));
+            const char *folder = socket_path_without_var(json_object_iter_key(at));
+            is_allowed |= socket_path_is_within(path, folder, strlen(folder)) ||
+                          (is_grant && socket_path_is_within(folder, path, strlen(path)));
         }
         json_decref(folders);
     }
@@ -182,6 +179,39 @@ static json_t *describe(const char *address, const json_t *nodes, const char *pr
                         count > NODES_NAMED_MAX ? " and other nodes" : "", problem);
 }
 
+static bool names_node(const json_t *nodes, const char *name)
+{
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        if (strcmp(text_of(json_array_get(nodes, i)), name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns {text: [node names]}, or NULL. The response to a write comes before the next tick, so
+ * this node inspects a socket that it has not reported. */
+static json_t *problems_of(const struct socket_reports *sockets, const char *id)
+{
+    char subject[SUBJECT_MAX];
+    json_t *found = reports_about(sockets->reports, subject_of(id, subject));
+    const struct routing *routing = sockets->control->routing;
+    const char *own = sockets->control->proxy != NULL &&
+                              json_object_get(sockets->reported, id) == NULL &&
+                              routing_serves_socket(routing, id)
+                          ? routing_socket_problem(routing, id)
+                          : NULL;
+    const char *name = sockets->control->settings->node_name;
+    if (own != NULL && !names_node(json_object_get(found, own), name)) {
+        found = found != NULL ? found : json_object();
+        if (json_object_get(found, own) == NULL) {
+            (void)json_object_set_new(found, own, json_array());
+        }
+        (void)json_array_append_new(json_object_get(found, own), json_string(name));
+    }
+    return found;
+}
+
 /* Appends sentences to `texts`. The address policy reports its denials itself. */
 static void add_texts(const struct socket_reports *sockets, const char *id, json_t *texts)
 {
@@ -189,15 +219,14 @@ static void add_texts(const struct socket_reports *sockets, const char *id, json
         return;
     }
     const char *address = endpoint_address_slash(id) + 1;
-    if (!some_node_allows(sockets, address)) {
+    if (!some_node_allows(sockets, address, false)) {
         (void)json_array_append_new(
             texts, json_sprintf("no node allows %s; add its folder to node.socketFolders in the "
                                 "settings of each node that has the socket",
                                 address));
         return;
     }
-    char subject[SUBJECT_MAX];
-    json_t *found = reports_about(sockets->reports, subject_of(id, subject));
+    json_t *found = problems_of(sockets, id);
     const char *problem;
     json_t *nodes;
     json_object_foreach(found, problem, nodes)
@@ -221,14 +250,37 @@ static bool add_backend_texts(void *arg, const char *id)
            json_array_size(found->texts) < SOCKETS_SHOWN_MAX;
 }
 
+static void add_grant_texts(const struct socket_reports *sockets,
+                            const Skein__EndpointPolicy *policy, json_t *texts)
+{
+    for (size_t i = 0;
+         policy != NULL && i < policy->n_sockets && json_array_size(texts) < SOCKETS_SHOWN_MAX;
+         i++) {
+        char address[ENDPOINT_TEXT_MAX];
+        (void)snprintf(address, sizeof(address), SOCKET_SCHEME "%s", policy->sockets[i]);
+        if (socket_path_of(address) != NULL && !some_node_allows(sockets, address, true)) {
+            (void)json_array_append_new(
+                texts,
+                json_sprintf("endpointPolicy.sockets: %s has no effect, because it is not in "
+                             "node.socketFolders of any node",
+                             policy->sockets[i]));
+        }
+    }
+}
+
 void socket_reports_status(const struct socket_reports *sockets, const struct object *object)
 {
     json_t *texts = json_array();
+    const void *spec = object->message->spec;
     if (kind_is_endpoint(object->kind)) {
         add_texts(sockets, object->id, texts);
     } else if (kind_is_backend(object->kind)) {
         routing_each_socket(sockets->control->routing, object->id, add_backend_texts,
                             &(struct backend_texts){.sockets = sockets, .texts = texts});
+    } else if (spec != NULL && object->kind->descriptor == &skein__namespace__descriptor) {
+        add_grant_texts(sockets, ((const Skein__NamespaceSpec *)spec)->endpoint_policy, texts);
+    } else if (spec != NULL && object->kind->descriptor == &skein__settings__descriptor) {
+        add_grant_texts(sockets, ((const Skein__SettingsSpec *)spec)->endpoint_policy, texts);
     }
     for (size_t i = 0; i < json_array_size(texts); i++) {
         status_warn(object, mem_strdup(text_of(json_array_get(texts, i))));
@@ -236,8 +288,34 @@ void socket_reports_status(const struct socket_reports *sockets, const struct ob
     json_decref(texts);
 }
 
+/* Returns whether the node would choose the endpoint, and cannot use it. */
+static bool mark_failing(const struct socket_reports *sockets, const char *id, const char *node,
+                         json_t *endpoint)
+{
+    if ((!text_at_is(endpoint, "state", "Ready") && !text_at_is(endpoint, "state", "Backup")) ||
+        !routing_is_socket(sockets->control->routing, id)) {
+        return false;
+    }
+    json_t *found = problems_of(sockets, id);
+    bool fails = false;
+    const char *problem;
+    json_t *nodes;
+    json_object_foreach(found, problem, nodes)
+    {
+        if (names_node(nodes, node)) {
+            (void)json_object_set_new(endpoint, "state", json_string("Failing"));
+            (void)json_object_set_new(endpoint, "message", json_string(problem));
+            fails = true;
+        }
+    }
+    json_decref(found);
+    return fails;
+}
+
 void socket_reports_explain(const struct socket_reports *sockets, json_t *explanation)
 {
+    const char *node = text_at(explanation, "node");
+    size_t failing = 0;
     const json_t *backends = json_object_get(explanation, "backends");
     for (size_t i = 0; i < json_array_size(backends); i++) {
         const json_t *backend = json_array_get(backends, i);
@@ -246,7 +324,14 @@ void socket_reports_explain(const struct socket_reports *sockets, json_t *explan
             char *id = mem_printf("%s/%s", text_at(backend, "backend"),
                                   text_at(json_array_get(endpoints, j), "address"));
             add_texts(sockets, id, json_object_get(explanation, "steps"));
+            failing += mark_failing(sockets, id, node, json_array_get(endpoints, j));
             mem_free(id);
         }
+    }
+    if (failing > 0 && json_object_get(explanation, "status") == NULL) {
+        (void)json_object_set_new(explanation, "result",
+                                  json_sprintf("%s, but %s cannot use %zu socket%s",
+                                               text_at(explanation, "result"), node, failing,
+                                               failing == 1 ? "" : "s"));
     }
 }

@@ -20,7 +20,7 @@ void socket_reports_free(struct socket_reports *sockets);
 /* Call it once a second, while routing is not being compiled. */
 void socket_reports_tick(struct socket_reports *sockets);
 
-/* Adds warnings to the status of an Endpoint or a Backend, and ignores other kinds. */
+/* Adds warnings to the status of an Endpoint, a Backend, a Namespace or Settings. */
 void socket_reports_status(const struct socket_reports *sockets, const struct object *object);
 void socket_reports_explain(const struct socket_reports *sockets, json_t *explanation);
 

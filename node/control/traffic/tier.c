@@ -229,6 +229,8 @@ static void tier_object_changed(void *self, const struct objects_change *change)
         (void)endpoint_backend_id(object->id, key);
     } else if (kind_is_backend(object->kind)) {
         (void)snprintf(key, sizeof(key), "%s", object->id);
+    } else if (object->kind->descriptor == &skein__shard__descriptor) {
+        (void)snprintf(key, sizeof(key), "\tShard"); /* it may move any route */
     } else {
         (void)snprintf(key, sizeof(key), "%s\t%s", object->id, object->kind->name);
     }

@@ -22,7 +22,7 @@
 struct failing_route;
 
 /* Shortens the reports on routes that may have been repaired. `changes` maps "ID\tKIND" of routes,
- * and the ids of Backends, to the last tick whose failures may precede their change. */
+ * the ids of Backends, and "\tShard" to the last tick whose failures may precede their change. */
 void failures_outdate(struct failing_route *table, const json_t *changes);
 
 /* Call after each meter_tick. */

@@ -59,6 +59,9 @@ enum connect_fault {
 /* A fault lasts until a connect succeeds, but at most a minute unless it is confirmed. */
 enum connect_fault backend_connect_fault(const struct backend *backend,
                                          const struct endpoint_addr *addr);
+
+/* Inspects a Unix socket. After true, the next backend_set retires its keep-alive connections. */
+bool backend_socket_is_replaced(const struct backend *backend, const struct endpoint_addr *addr);
 /* Makes the fault last, or ends it. Only verdict_report reads that. Returns whether it lasts. */
 bool backend_confirm_connect_fault(const struct backend *backend, const struct endpoint_addr *addr,
                                    bool lasts);

@@ -237,9 +237,10 @@ static struct endpoint *entry_endpoint(const struct endpoint_set *old,
                                        const struct proxy_endpoint *from, size_t slot_count)
 {
     const struct set_entry *found = set_find_addr(old, &from->addr);
-    /* The connections of a socket were verified under its grant, so they end with that. */
+    /* The connections of a socket were verified for one file and one grant, and end with either. */
     if (found == NULL || (from->addr.socket != NULL &&
-                          strcmp(from->addr.grant, endpoint_addr_of(found->endpoint).grant) != 0)) {
+                          (strcmp(from->addr.grant, endpoint_addr_of(found->endpoint).grant) != 0 ||
+                           endpoint_socket_is_replaced(found->endpoint, false)))) {
         struct endpoint *endpoint = endpoint_new(&from->addr, slot_count);
         atomic_init(&endpoint->flags, from->down ? ENDPOINT_DOWN : 0);
         atomic_init(&endpoint->is_pending, from->pending);

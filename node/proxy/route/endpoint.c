@@ -6,6 +6,7 @@
 #include "node/base/byte_order.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/net/socket_endpoint.h"
 #include "node/proxy/api/proxy_verdicts.h"
 #include "node/proxy/limits/shared_slots.h"
 
@@ -27,17 +28,40 @@ static uint64_t identity_of(const struct endpoint_addr *endpoint)
     return hash_sip64(key[0], key[1], bytes, sizeof(bytes));
 }
 
+/* It follows the grant of a socket, unaligned. Only the control thread uses it. */
+struct socket_file {
+    uint64_t id; /* socket_endpoint_file, when the endpoint was made */
+    bool is_replaced;
+};
+
+bool endpoint_socket_is_replaced(struct endpoint *endpoint, bool inspects)
+{
+    const struct endpoint_addr addr = endpoint_addr_of(endpoint);
+    char *stored = unconst(addr.grant + strlen(addr.grant) + 1);
+    struct socket_file file;
+    memcpy(&file, stored, sizeof(file));
+    if (inspects && !file.is_replaced) {
+        uint64_t id = socket_endpoint_file(&addr);
+        file.is_replaced = id != SOCKET_FILE_UNKNOWN && id != file.id;
+        memcpy(stored, &file, sizeof(file));
+    }
+    return file.is_replaced;
+}
+
 struct endpoint *endpoint_new(const struct endpoint_addr *addr, size_t slot_count)
 {
     char text[ENDPOINT_TEXT_MAX];
     size_t text_size = strlen(endpoint_addr_format(addr, text)) + 1;
     size_t grant_size = addr->socket != NULL ? strlen(addr->grant) + 1 : 0;
     size_t size = offsetof(struct endpoint, slots) + slot_count * sizeof(void *);
-    struct endpoint *endpoint = mem_lines(size + text_size + grant_size);
+    struct endpoint *endpoint = mem_lines(size + text_size + grant_size +
+                                          (grant_size != 0 ? sizeof(struct socket_file) : 0));
     endpoint->addr = addr->ip;
     memcpy((char *)endpoint + size, text, text_size);
     if (grant_size != 0) {
         memcpy((char *)endpoint + size + text_size, addr->grant, grant_size);
+        const struct socket_file file = {.id = socket_endpoint_file(addr)};
+        memcpy((char *)endpoint + size + text_size + grant_size, &file, sizeof(file));
     }
     endpoint->identity = identity_of(addr);
     refcnt_init(&endpoint->refs);

@@ -144,6 +144,10 @@ static inline bool endpoint_is_socket(const struct endpoint *endpoint)
     return endpoint->addr.sa.sa_family == AF_UNSPEC;
 }
 
+/* Whether an inspection has found that the path of a socket leads to another file, or is refused.
+ * Thread: the control thread. */
+bool endpoint_socket_is_replaced(struct endpoint *endpoint, bool inspects);
+
 /* The texts are the endpoint's. A socket's grant follows its text. */
 static inline struct endpoint_addr endpoint_addr_of(const struct endpoint *endpoint)
 {

@@ -205,6 +205,12 @@ enum connect_fault backend_connect_fault(const struct backend *backend,
     return entry != NULL ? connect_fault_of(entry->endpoint, time_mono_ms()) : CONNECT_FAULT_NONE;
 }
 
+bool backend_socket_is_replaced(const struct backend *backend, const struct endpoint_addr *addr)
+{
+    const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
+    return entry != NULL && endpoint_socket_is_replaced(entry->endpoint, true);
+}
+
 bool backend_confirm_connect_fault(const struct backend *backend, const struct endpoint_addr *addr,
                                    bool lasts)
 {

@@ -3,10 +3,12 @@
  */
 #include "node/base/log.h"
 #include "node/net/proxy_header.h"
+#include "node/net/socket_endpoint.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/tls_client.h"
 #include "node/proxy/io/sock_tls.h"
+#include "node/proxy/log/access_log.h"
 #include "node/proxy/log/tls_info.h"
 #include "node/proxy/upstream/mux.h"
 #include "node/proxy/upstream/race.h"
@@ -127,6 +129,9 @@ void upstream_note_late(struct upstream *up, struct exchange *exchange)
     if (up->tls != NULL && up->sock.sent != 0) { /* else it is the connect that is late */
         upstream_tls_failed(up, exchange, STAT_UTLS_TIMEOUT, TLS_HINT_NO_HANDSHAKE,
                             "endpoint TLS: the handshake timed out");
+    } else if (exchange != NULL && endpoint_is_socket(up->endpoint) && up->sock.sent == 0) {
+        const char *cause = socket_endpoint_error_text(EAGAIN);
+        access_note(exchange, ACCESS_ITEM_CAUSE, cause, strlen(cause));
     }
 }
 

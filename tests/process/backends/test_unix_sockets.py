@@ -5,6 +5,7 @@ import contextlib
 import http.server
 import json
 import os
+import shlex
 import shutil
 import socket
 import socketserver
@@ -175,8 +176,8 @@ def test_a_full_listen_queue_waits_for_the_connect_timeout(site, own):
     host = site.serve("full", path, fields={"timeouts": {"connect": "200ms"}})
     h2_host = site.serve("full2", path, protocol="Http2", fields={"timeouts": {"connect": "200ms"}},
                          healthCheck={**CHECK, "type": "Tcp", "timeout": "100ms"})
-    until(lambda: "connect timed out" in site.api.get("endpoints", f"full2/unix:{path}")["status"].get("message", ""),
-          "a probe waits too")
+    until(lambda: "full listen queue timed out" in
+          site.api.get("endpoints", f"full2/unix:{path}")["status"].get("message", ""), "a probe waits too")
     assert site.owner.get(h2_host).status == 504
     site.api.delete("routes", "full2")
     site.apply(tcp_route("full", port, "full"), tcp_route("brief", brief := free_port(), "full",
@@ -185,6 +186,8 @@ def test_a_full_listen_queue_waits_for_the_connect_timeout(site, own):
     waiting.sendall(b"early")
     began = time.monotonic()
     assert site.owner.get(host).status == 504 and time.monotonic() - began >= 0.19
+    site.wait_warning("full", "cannot be used on r1: its listen queue is full")
+    until(lambda: '"cause":"its listen queue is full"' in site.access_log.read_text(), "the access log")
     with contextlib.suppress(ConnectionResetError):
         assert read_all(connect(site.owner, brief)) == b""
     listener.accept()[0].close()
@@ -271,15 +274,66 @@ def test_each_node_uses_the_sockets_that_it_has(site, own, spec):
           site.owner.ctl("describe", "endpoint", f"{name}/unix:{paths[0]}").stdout, "describe names the node")
 
 
-def test_every_node_serves_through_a_shard(site, own):
+def test_every_node_serves_through_the_shards_of_the_guide(site, own):
     path = own(Server(site.here / "sharded")).server_address
-    site.api.put("shards", "apps", {"routeSelector": "socket=yes", "nodeSelector": "runs=app"})
-    labelled = route("sharded", "sharded.test", "sharded")
-    labelled["metadata"]["labels"] = {"socket": "yes"}
-    site.apply(backend("sharded", f"unix:{path}", healthCheck=CHECK), labelled)
-    until(lambda: [node.get("sharded.test").text for node in site] == ["sharded"] * 2, "both nodes respond")
-    until(lambda: not site.front.api.get("backends", "sharded")["status"].get("warnings"), "no warning")
-    site.api.delete("shards", "apps")
+    site.apply(backend("sharded", f"unix:{path}", healthCheck=CHECK), route("app", "sharded.test", "sharded"))
+    other = site.serve("other", *(own(Server(folder / "other")).server_address for folder in (site.here, site.there)))
+
+    def warnings(kind, name):
+        status = site.front.api.get(kind, name)["status"]
+        return status.get("warnings", []) + status.get("problems", [])
+
+    assert site.front.get("sharded.test").status in (502, 503)
+    until(lambda: "all traffic is failing" in str(warnings("routes", "app")), "the failure is reported")
+    guide = (Path(__file__).parents[3] / "docs/guides/unix-sockets.md").read_text()
+    patch, _, shards = guide.partition("## Several nodes")[2].split("```")[1].removeprefix("sh\n").split("\n", 2)
+    assert site.owner.ctl(*shlex.split(patch)[1:]).returncode == 0
+    (site.top / "shards.yaml").write_text(shards.removesuffix("END\n"))
+    applied = site.owner.ctl("apply", "--strict", "-f", str(site.top / "shards.yaml"))
+    assert applied.returncode == 0, applied
+    until(lambda: not warnings("backends", "sharded") and not warnings("routes", "app"), "the reports end", 20)
+    until(lambda: [node.get(host).text for host in ("sharded.test", other) for node in site] ==
+          ["sharded"] * 2 + ["other"] * 2, "both nodes serve both hosts")
+    for name in ("app", "other"):
+        site.api.delete("routes", name)
+    for name in ("app", "rest"):
+        site.api.delete("shards", name)
+
+
+def test_keep_alive_connections_end_with_their_socket(site, own):
+    live = site.here / "live"
+    own(Server(live))
+    host = site.serve("moved", live)
+    assert site.owner.get(host).text == "live"
+    live.unlink()
+    site.wait_warning("moved", "cannot be used on r1: the socket does not exist")
+    assert site.owner.get(host).text == "live"
+    os.rename(own(Server(site.here / "next")).server_address, live)
+    until(lambda: site.owner.get(host).text == "next", "the new server gets the requests")
+    (site.here / "turned").symlink_to(own(Server(site.outside / "turned")).server_address)
+    os.rename(site.here / "turned", live)
+    until(lambda: site.owner.get(host).status in (502, 503), "the path is refused")
+
+
+def test_expose_and_explain_name_a_socket_that_cannot_work(site, own):
+    exposed = site.owner.ctl("expose", "missing.test", f"unix:{site.here}/missing")
+    assert "cannot be used on r1: the socket does not exist" in exposed.stdout + exposed.stderr, exposed
+    host = site.serve("half", own(Server(site.here / "half")).server_address)
+    until(lambda: "but r2 cannot use 1 socket" in (text := site.owner.ctl(
+        "explain", f"http://{host}/", "--node", "r2").stdout) and "Failing" in text, "explain shows the view of r2")
+    assert "Failing" not in site.owner.ctl("explain", f"http://{host}/").stdout
+    Server(site.here / "dead").close()
+    dead = site.serve("dead", site.here / "dead")
+    until(lambda: site.owner.get(dead).status != 200 and "/dead backend=dead " in site.owner.log(), "the problem's log")
+
+
+@pytest.mark.parametrize("words, says", [
+    (["expose", "h.test", "unix+h2c:/run/a"], "write a Unix socket as"),
+    (["expose", "h.test", "unxi:/run/a"], "write a Unix socket as"),
+    (["expose", "h.test", "https://unix:/run/a"], "Unix sockets have no name to verify"),
+    (["endpoint", "add", "h", "h2c://unix:/run/a"], "has a scheme; remove it")])
+def test_a_misspelled_address_gets_its_remedy(site, words, says):
+    assert says in site.owner.ctl(*words).stderr
 
 
 def test_links_within_the_folder_work(site, own):
@@ -344,7 +398,24 @@ def test_a_tenant_needs_a_grant(site, own):
         grant(granted)
         for name in ("shop/link", "bank/web", "bank/absent"):
             assert point_to(name) in (502, 503)
-    site.wait_warning("app", "its real location is not in endpointPolicy.sockets", "shop")
+    site.wait_warning("app", "it lies or leads outside endpointPolicy.sockets", "shop")
+    (site.here / "shop/dangling").symlink_to("../bank/absent")
+    (site.here / "shop/chain").symlink_to(site.here / "shop/dangling")
+    (site.here / "shop/inner").symlink_to("absent")
+    for name, cause in {"link": "leads outside", "dangling": "leads outside", "chain/x": "leads outside",
+                        "inner": "does not exist"}.items():
+        point_to(f"shop/{name}")
+        assert cause in str(site.api.get("backends", "app", "shop")["status"]["warnings"]), name
+    site.apply(backend("app", f"unix:{bank.server_address}", namespace="shop"))  # by an admin
+    edit = documents(backend("app", f"unix:{bank.server_address}", namespace="shop", balance="RoundRobin"))
+    for granted in ((), ("shop",)):
+        grant(*granted)
+        for node in site:
+            until(lambda: "traffic stops" in node.api.apply(edit, "?dryRun&strict", headers=headers, expect=None).text
+                  and node.api.apply(edit, "?dryRun&strict", headers=headers, expect=409), "strict refuses the edit")
+    assert not site.api.get("namespaces", "shop").get("status", {}).get("warnings")
+    site.api.put("namespaces", "shop", {"endpointPolicy": {"sockets": [str(site.outside)]}})
+    assert "has no effect" in site.owner.ctl("describe", "namespace", "shop").stdout
     (site.here / "shop/sub").symlink_to("../bank")
     os.chmod(site.here / "shop", 0o777)  # users other than root and the node's can replace its links
     grant("shop/sub/web")
@@ -394,9 +465,18 @@ def test_what_cannot_work_is_refused(site, spec):
     site.api.delete("endpoints", f"odd/{address}")
 
 
-def test_the_setting_takes_absolute_paths():
-    result = run_skeind("--dev", "--check", "--node.socketFolders", "run/app")
-    assert result.returncode != 0 and 'node.socketFolders: "run/app" is not an absolute path' in result.stderr
+@pytest.mark.parametrize("value, says", [("run/app", '"run/app" is not an absolute path'), ("/a:/b", "with commas"),
+                                         ("/", "every socket"), ("/run/*", 'has "*"'), ("/run/app/", "remove it")])
+def test_the_setting_takes_absolute_paths(value, says):
+    result = run_skeind("--dev", "--check", "--node.socketFolders", value)
+    assert result.returncode != 0 and "node.socketFolders: " in result.stderr and says in result.stderr
+
+
+def test_mistakes_around_the_setting_are_named(monkeypatch):
+    assert "did you mean --node.socketFolders?" in run_skeind("--dev", "--check", "--node.socketFolder", "/a").stderr
+    monkeypatch.setenv("SKEIN_NODE_SOCKETFOLDERS", "/a")
+    result = run_skeind("--dev", "--check", "--node.socketFolders", "/dev/null")
+    assert "meant=SKEIN_NODE_SOCKET_FOLDERS" in result.stderr and "is not a folder" in result.stderr
 
 
 @pytest.fixture

@@ -433,3 +433,21 @@ def test_a_container_in_the_network_of_another(fleet):
     until(lambda: fleet.node.get(fleet.host).text == "second\n", "the endpoint follows the owner")
     await_problem(fleet.node, "ContainerLabelIgnored", f"{fleet.namespace}/m1/rules", "middlewares.typo: no router")
     assert "is unknown" not in fleet.agents[0].log()
+
+
+def test_no_label_makes_a_socket_endpoint(fleet, tmp_path):
+    engine, origin, path = fleet.machine(), fleet.origin("web"), tmp_path / "app.sock"
+    cases = {"port": {"traefik.http.services.port.loadbalancer.server.port": f"unix:{path}"},
+             "url": {"traefik.http.services.url.loadbalancer.server.url": f"unix:{path}"}}
+    for name, address in {"auth": f"unix:{path}", "scheme": f"http://unix:{path}"}.items():
+        cases[name] = {f"traefik.http.routers.{name}.middlewares": name,
+                       **middleware(name, "forwardauth", address=address)}
+    for name, labels in cases.items():
+        engine.run(name, traefik(name, f"Host(`{name}.{fleet.host}`)") | labels, origin.port)
+    native = {"own-port": f"port: 'unix:{path}'", "own-to": f"to: [{{backend: 'unix:{path}'}}]",
+              "own-list": f"endpoints: [{{address: 'unix:{path}'}}]"}
+    for name, fields in native.items():
+        engine.run(name, {"skein.route": f"{{host: {name}.{fleet.host}, {fields}}}"}, origin.port)
+    for name in (*cases, *native):
+        closed(fleet, name, "")
+    assert not [name for name in fleet.objects("endpoints") if "unix:" in name]

@@ -1,8 +1,12 @@
 """The ingress-nginx annotations for authentication and mirroring, applied to a real node."""
 
+import json
+import re
+
 import pytest
 
 from support.auth import Server, htpasswd, login, send
+from support.cluster import skeinctl
 from support.import_kube import ingress, pods, resource, run, specs
 
 
@@ -53,3 +57,18 @@ def test_authentication_that_cannot_be_translated_denies_requests(annotations, m
     result = run([ingress("app", "app.test", annotations=annotations)], code=1)
     assert message in result.stderr
     assert [spec["respond"]["status"] for spec in specs(result, "Route")] == [403]
+
+
+def test_no_object_makes_a_socket_endpoint():
+    path = "/run/app/web.sock"
+    external = resource("v1", "Service", "external", {"type": "ExternalName", "externalName": f"unix:{path}",
+                                                      "ports": [{"port": 80}]})
+    listed = pods("a", 80)
+    listed[-1]["endpoints"] = [{"addresses": [f"unix:{path}"]}]
+    inputs = [[ingress("i", "i", "/", "external"), external], [ingress("i", "i"), *listed]]
+    inputs += [[ingress("i", "i", annotations={name: url}), *pods("a", 80)] for name in ("auth-url", "mirror-target")
+               for url in (f"unix:{path}", f"http://unix:{path}", f"http://unix:{path}:/check")]
+    manifests = [skeinctl("import", "-f", "-", stdin=json.dumps({"kind": "List", "apiVersion": "v1", "items": items}))
+                 for items in inputs]
+    assert all("kind: Route" in result.stdout or "unix:" in result.stderr for result in manifests), manifests
+    assert not [result for result in manifests if re.search(r"address: .?unix:/", result.stdout)]
