@@ -357,6 +357,23 @@ static void renumber(struct gossip_draft *draft)
     }
 }
 
+/* The keys of other pending writes count as new. This write has claimed its own. */
+static int check_room(struct gossip *core, const struct write *write, struct err_info *err)
+{
+    size_t count = core->kv.rows.count + HASH_COUNT(core->pending_keys);
+    for (size_t i = 0; i < write->row_count && count > KV_ROWS_MAX; i++) {
+        const struct row *row = write->rows[i];
+        count -= kv_find(&core->kv, row->kind, row->id, row->id_len) != NULL;
+    }
+    if (count > KV_ROWS_MAX) {
+        return err_set(err, RC_TOO_BIG,
+                       "the cluster would have more than %d objects, tombstones and history "
+                       "records, which is the limit",
+                       KV_ROWS_MAX);
+    }
+    return RC_OK;
+}
+
 /* Rows that were staged earlier are as good as those of a write that waits for a slow disk, unless
  * a peer has brought back writes of this node that have their numbers. */
 static int stage_rest(struct gossip_draft *draft, struct err_info *err)
@@ -372,7 +389,10 @@ static int stage_rest(struct gossip_draft *draft, struct err_info *err)
     int rc = draft->rc == RC_OK ? check_state(draft->core, draft->bytes, err) : RC_OK;
     while (rc == RC_OK && stage_next(draft)) {
     }
-    return draft->rc != RC_OK ? err_set(err, draft->rc, "%s", draft->err.text) : rc;
+    if (draft->rc != RC_OK) {
+        return err_set(err, draft->rc, "%s", draft->err.text);
+    }
+    return rc != RC_OK ? rc : check_room(draft->core, draft->write, err);
 }
 
 int gossip_draft_write(struct gossip_draft *draft, struct gossip_now now, uint64_t *ret_write,

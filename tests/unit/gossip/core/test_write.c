@@ -106,6 +106,22 @@ static void limits_are_said(void **state)
     rig_free(rig);
 }
 
+static void a_full_table_takes_no_new_key(void **state)
+{
+    (void)state;
+    struct rig *rig = with_peers();
+    struct err_info err;
+    assert_int_equal(rig_write(rig, "a", "x", &err), RC_OK);
+    rig_disk(rig, RC_OK);
+    uint32_t count = rig->core->kv.rows.count;
+    rig->core->kv.rows.count = KV_ROWS_MAX;
+    assert_int_equal(rig_write(rig, "b", "x", &err), RC_TOO_BIG);
+    assert_non_null(strstr(err.text, "4194304"));
+    assert_int_equal(rig_write(rig, "a", "y", &err), RC_OK);
+    rig->core->kv.rows.count = count;
+    rig_free(rig);
+}
+
 /* Another's write of the key came while ours was on its way to the disk: there they know nothing of
  * each other, and a frontier would speak of a write that no key names. */
 static void what_came_beside_a_write_is_written_with_it(void **state)
@@ -311,6 +327,7 @@ int main(void)
         cmocka_unit_test(a_failed_write_leaves_no_hole),
         cmocka_unit_test(a_key_takes_one_write_at_a_time),
         cmocka_unit_test(limits_are_said),
+        cmocka_unit_test(a_full_table_takes_no_new_key),
         cmocka_unit_test(what_came_beside_a_write_is_written_with_it),
         cmocka_unit_test(a_writer_too_many_is_refused_before_anything_happens),
         cmocka_unit_test(a_writer_that_is_known_goes_on_in_a_full_table),
