@@ -126,18 +126,12 @@ static void exclude_quotes(struct config *config, const struct list *earlier, st
     }
 }
 
-static bool can_refuse(const struct section *backend)
+static bool has_access_rule(const struct section *backend)
 {
-    static const char *const keys[] = {"http-request deny",
-                                       "http-request reject",
-                                       "http-request tarpit",
-                                       "http-request silent-drop",
-                                       "http-request return",
-                                       "http-request redirect",
-                                       "http-request auth",
-                                       "tcp-request content",
-                                       "redirect",
-                                       "block"};
+    static const char *const keys[] = {"http-request deny",   "http-request reject",
+                                       "http-request tarpit", "http-request silent-drop",
+                                       "http-request return", "http-request auth",
+                                       "tcp-request content", "block"};
     for (const struct section *up = backend; up != NULL; up = up->defaults) {
         for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
             if (hap_find(up->settings, keys[i]) != NULL) {
@@ -145,8 +139,47 @@ static bool can_refuse(const struct section *backend)
             }
         }
     }
-    return backend != NULL && hap_find(backend->settings, "server") == NULL &&
-           hap_find(backend->settings, "server-template") == NULL;
+    return false;
+}
+
+static bool can_refuse(const struct section *backend)
+{
+    for (const struct section *up = backend; up != NULL; up = up->defaults) {
+        if (hap_find(up->settings, "http-request redirect") != NULL ||
+            hap_find(up->settings, "redirect") != NULL) {
+            return true;
+        }
+    }
+    return has_access_rule(backend) ||
+           (backend != NULL && hap_find(backend->settings, "server") == NULL &&
+            hap_find(backend->settings, "server-template") == NULL);
+}
+
+/* Makes a test of the Host exact where another spelling would take a request from an access rule.
+ */
+static void bound_hosts(struct config *config, const struct section *section)
+{
+    bool is_guarded = false; /* a later rule leads other spellings to a backend with such a rule */
+    for (size_t i = section->rules.count; i-- > 0;) {
+        const struct rule *rule = section->rules.items[i];
+        bool selects = rule->action == USE_BACKEND;
+        bool refuses =
+            selects ? rule->backend != section && has_access_rule(rule->backend)
+                    : rule->action == ANSWER && integer_at(rule->value, "respond.status") >= 400;
+        bool names_host = false;
+        for (size_t j = 0; j < rule->tests.count; j++) {
+            struct test test = *(struct test *)rule->tests.items[j];
+            if (test.subject != HOST || test.spelling == NULL) {
+                continue;
+            }
+            names_host |= test.comparison == EQUALS && !test.negated;
+            if (test.negated ? refuses : selects && is_guarded) {
+                test.bound = AT_MOST;
+                rule->tests.items[j] = hap_test(config, test);
+            }
+        }
+        is_guarded |= selects && refuses && !names_host;
+    }
 }
 
 void hap_bound_access(struct config *config, struct section *section)
@@ -186,4 +219,5 @@ void hap_bound_access(struct config *config, struct section *section)
         ((struct rule *)rules.items[i])->order = i;
     }
     section->rules = rules;
+    bound_hosts(config, section);
 }

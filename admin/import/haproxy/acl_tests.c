@@ -477,6 +477,9 @@ static bool add_chance(const struct reader *reader, struct test test)
     test.ranges =
         hap_keep(reader->config, json_pack("[ii]", (int)(hits / unit), (int)((all - hits) / unit)));
     if (MAX(hits, all - hits) / unit > WEIGHT_MAX) {
+        NOTE(reader->config, reader->acl->line,
+             "the shares of rand, %ld and %ld, must fit weights of up to %d", hits, all - hits,
+             WEIGHT_MAX);
         return false;
     }
     add(reader, test);

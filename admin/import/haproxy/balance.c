@@ -231,8 +231,12 @@ static bool read_stick_rules(struct config *config, json_t *spec, const struct s
         if (same(word(line, 0), "stick")) {
             line->used = true;
             const char *error = check_stick_rule(config, backend, line, key);
-            /* The report of a hash covers the conditions of all rules. */
             (void)hap_take_all(learns_cookie(config, backend) ? NULL : line);
+            if (error == NULL && hap_has_word(line, "if unless") && !is_tls_session(key) &&
+                !learns_cookie(config, backend)) {
+                REPORT(config, line, IMPORT_BALANCING,
+                       "the condition is left out, so the rule applies to all requests");
+            }
             is_complete &= error == NULL || refuse(config, line, error);
         }
     }

@@ -233,6 +233,7 @@ static void add_certificates(struct frontends *all, struct bind *bind, const cha
         bind->lacks_certificate = true;
         REPORT(config, bind->line, IMPORT_CERTIFICATE,
                "%s is not beside this file; add it with skeinctl create certificate", path);
+        NOTE(config, bind->line, "to import %s, name its folder with --allow-dir", path);
     }
     bind->by_name |= filters.count > 0 || !json_equal(tls, bind->entry.tls);
     for (size_t i = 0; i < filters.count; i++) {

@@ -166,6 +166,11 @@ static void put_timing(struct config *config, json_t *check, const struct sectio
     long usual = interval_of(config, server, "inter");
     long changing = interval_of(config, server, "fastinter");
     long down = interval_of(config, server, "downinter");
+    if (MIN(usual, MIN(changing, down)) < INTERVAL_MS_MIN) {
+        NOTE(config, line,
+             "inter, fastinter or downinter is %ldms; a time without a unit is in milliseconds",
+             MIN(usual, MIN(changing, down)));
+    }
     if (changing != down) {
         REPORT(config, line, IMPORT_APPROXIMATION,
                "the shorter of fastinter and downinter applies in both states");

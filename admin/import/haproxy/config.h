@@ -162,13 +162,15 @@ struct config {
     json_t *hosts;    /* the Host patterns that name a port */
     json_t *samples;  /* the index of samples.c, which builds it on first use */
     struct import_inputs inputs;
-    json_t *environment;     /* name to value */
-    json_t *files;           /* path to the result of inputs.read */
-    json_t *certificates;    /* real path to the name of the Certificate */
-    json_t *named;           /* the index of hap_section */
-    json_t *networks;        /* the index of networks.c */
-    size_t paid_hosts;       /* those that have raised the budget */
-    bool compact;            /* the output may have `when`, AddressLists and aliases */
+    json_t *environment;          /* name to value */
+    json_t *files;                /* path to the result of inputs.read */
+    json_t *certificates;         /* real path to the name of the Certificate */
+    json_t *named;                /* the index of hap_section */
+    json_t *networks;             /* the index of networks.c */
+    size_t paid_hosts;            /* those that have raised the budget */
+    size_t paid_entries;          /* the same for the entries of maps */
+    const struct line *last_case; /* the line that the error of the work limit names, or NULL */
+    bool compact;                 /* the output may have `when`, AddressLists and aliases */
     bool one_table;          /* HTTP routes test the Host, so that hosts need no copies of rules */
     bool starts_again;       /* the walk has marked a line that splits */
     json_t *server_defaults; /* the options that the global section gives all servers */

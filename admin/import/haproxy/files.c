@@ -16,7 +16,9 @@ static json_t *load(struct config *config, const struct line *line, const char *
         if (!hap_spend(config, 256 + json_string_length(json_object_iter_value(at)))) {
             return NULL;
         }
-        NOTE(config, line, "%s is read from %s", path, json_object_iter_key(at));
+        if (!same(path, json_object_iter_key(at))) {
+            NOTE(config, line, "%s is read from %s", path, json_object_iter_key(at));
+        }
     }
     return files;
 }

@@ -209,6 +209,12 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
         draft_release(&config.draft);
         return import_group(import, sources, count, form + 1);
     }
+    if (config.draft.budget == 0 && config.last_case != NULL) {
+        NOTE(&config, config.last_case,
+             "the import reached a limit at this line: about 5,000 routes, plus one for every 25 "
+             "bytes of the file and for each of 20,000 entries of maps; 32 tests and 256 edits in "
+             "a route");
+    }
     if (config.draft.budget == 0 || config.listener_taken) {
         import_note(import, IMPORT_ERROR, (struct import_place){config.file, 0},
                     "nothing is imported from this file: %s",

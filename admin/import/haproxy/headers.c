@@ -5,6 +5,7 @@
 
 #include "proto/validate/checks.h"
 
+#include <fnmatch.h>
 #include <strings.h>
 
 #define ANY_VALUE   "^ ^.* .* ^.*$ ^(?i).* ^(?i).*$"
@@ -141,6 +142,22 @@ static const char *read_hsts(struct config *config, struct rule *rule, const str
     return NULL;
 }
 
+/* A pattern removes none of the headers that Skein controls. */
+static void report_kept_headers(struct config *config, const struct rule *rule,
+                                const struct line *line)
+{
+    bool is_request = rule->action == EDIT_REQUEST;
+    char *rest =
+        hap_printf(config, "%s", is_request ? "Host Expect Upgrade" : "Strict-Transport-Security");
+    while (rest != NULL) {
+        const char *name = strsep(&rest, " ");
+        if (fnmatch(rule->name, name, FNM_CASEFOLD) == 0) {
+            REPORT(config, line, IMPORT_HEADERS, "%s does not remove %s, which Skein controls",
+                   rule->name, name);
+        }
+    }
+}
+
 const char *hap_read_header(struct config *config, struct rule *rule, const struct line *line,
                             size_t end)
 {
@@ -170,6 +187,9 @@ const char *hap_read_header(struct config *config, struct rule *rule, const stru
     }
     if (is_hsts && !deletes) {
         return read_hsts(config, rule, line);
+    }
+    if (rule->has_pattern_name) {
+        report_kept_headers(config, rule, line);
     }
     rule->is_unsent = !stops_upgrades && !rule->has_pattern_name &&
                       !(is_request && is_header(rule, "host")) &&

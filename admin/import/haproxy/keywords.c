@@ -180,9 +180,10 @@ static const struct keyword keywords[] = {
 /* The options of a bind line that bind_options.c does not read. The head tells whether an
  * option has a value. */
 static const struct keyword bind_keywords[] = {
-    {"bind", NULL, HARMLESS, SILENT, "defer-accept no-ca-names", NULL},
+    {"bind", NULL, HARMLESS, SILENT, "no-ca-names", NULL},
     {"bind", "value", HARMLESS, SILENT, "name id guid-prefix label", NULL},
-    {"bind", NULL, HARMLESS, 0, "tfo allow-0rtt prefer-client-ciphers quic-force-retry", NULL},
+    {"bind", NULL, HARMLESS, 0,
+     "defer-accept tfo allow-0rtt prefer-client-ciphers quic-force-retry", NULL},
     {"bind", "value", HARMLESS, 0,
      "backlog cc gid group idle-ping maxconn mode mss nice npn process quic-cc-algo quic-socket "
      "shards tcp-ut thread tls-ticket-keys uid user ocsp ocsp-update issuer sctl",

@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <strings.h>
 
+enum { ENTRY_WORK = 12 << 10, PAID_ENTRIES_MAX = 20000 };
+
 /* The keys point into one text, so their addresses give the order of the file. */
 static int longest_key_first(const void *left, const void *right)
 {
@@ -113,6 +115,11 @@ static bool expand_map(struct lookup *lookup, const struct piece *piece)
     const struct list *entries = hap_map_entries(config, lookup->line, map, &method);
     if (entries == NULL || piece->calls.count == 1) {
         return false;
+    }
+    if (config->one_table && config->draft.budget > 0) { /* no more compact form is left */
+        size_t paid = MIN(entries->count, PAID_ENTRIES_MAX - config->paid_entries);
+        config->paid_entries += paid;
+        config->draft.budget += paid * ENTRY_WORK;
     }
     lookup->key =
         hap_printf(config, "%.*s", (int)(strstr(piece->text, ",map") - piece->text), piece->text);

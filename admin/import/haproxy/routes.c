@@ -376,6 +376,13 @@ static void apply_response(struct walk *walk, struct state *state, const struct 
         body = body != NULL ? hap_constant(config, body) : NULL;
         complete = body != NULL;
         put(hap_object(local, "respond"), "body", json_string(body));
+        if (!complete && integer_at(local, "respond.status") >= 400) {
+            REPORT(config, rule->line, IMPORT_STATUS,
+                   "the body is left out, because it is not a fixed text");
+            (void)json_object_del(hap_object(local, "respond"), "body");
+            (void)json_object_del(hap_object(local, "respond"), "contentType");
+            complete = true;
+        }
     }
     if (redirect != NULL && complete) {
         cause = put_location(walk, state, rule, redirect);
@@ -472,6 +479,9 @@ static void branch(struct walk *walk, const struct state *state, const struct li
                    const struct list *tests, const char *key)
 {
     size_t depth = walk->depth;
+    if (walk->config->draft.budget > 0) {
+        walk->config->last_case = line;
+    }
     if (depth + tests->count > ASSUMED_MAX) {
         walk->config->draft.budget = 0;
         return;
@@ -639,6 +649,10 @@ static void apply(struct walk *walk, struct state *state, const struct rule *rul
             down = test;
         } else if (hap_decide(walk, state, test) == UNSUPPORTED) {
             unknown = describe(walk, test);
+            if (test->subject == CHANCE) {
+                NOTE(config, rule->line,
+                     "a request can meet one test of rand, and only in use_backend");
+            }
         }
     }
     bool is_auth = policy != NULL && same(policy->name, "auth");

@@ -245,6 +245,7 @@ static bool compile_deletions(struct config *config, struct section *section, st
 static void compile_line(struct config *config, struct section *section, struct rule rule)
 {
     struct line *line = rule.line;
+    config->last_case = line;
     const char *verb = word(line, hap_verb_position(line));
     if (!hap_applies_http(section) && rule.phase > CONTENT && rule.phase != BLOCK &&
         rule.phase < SWITCH) {

@@ -5,8 +5,9 @@ import json
 import pytest
 
 from support.import_haproxy import BACKENDS, HEAD, check, request
-from support.import_site import ImportSite, translate
+from support.import_site import NAMED, ImportSite, bound, translate
 from support.ports import free_port
+from support.size import sized
 
 
 @pytest.fixture(scope="module", name="site")
@@ -103,6 +104,44 @@ def test_values_that_need_another_spelling(site):
                        " server s 192.0.2.1:1 ssl verify none alpn h2 maxconn 7 ciphers HIGH,!SHA1\n")
     assert result.returncode == 0 and '"compression"' not in result.stdout, result.stderr
     assert '"requestsPerEndpoint": 7' in result.stdout and json.dumps("HIGH:!SHA1") in result.stdout
+
+
+@pytest.mark.parametrize("rules", [
+    "use_backend a if { hdr(host) -i a.test }\n default_backend denies",
+    "use_backend denies unless { hdr(host) -i a.test }\n default_backend a",
+    "http-request return status 403 unless { hdr(host) -i a.test }\n default_backend a"])
+def test_no_spelling_of_the_host_passes_an_access_rule(site, rules):
+    text = f"{HEAD}frontend f\n bind @0\n {rules}\n{BACKENDS}backend denies\n http-request deny\n"
+    real = free_port()
+    with site.real(bound(text, [real]), [real]), site.imported(bound(text, [80], "*"), options=NAMED):
+        for port in (real, site.ports[0]):
+            assert [site.attempt(port, headers={"Host": host})[0]
+                    for host in ("a.test", "A.test", "a.test:80", "a.test:99", "a.test.")] == [200, 200, 403, 403, 403]
+
+
+def test_a_large_map_of_redirects(site):
+    count = sized(40, 5000)
+    path = site.write("".join(f"/old/{i} /new/{i}\n" for i in range(count)), "redirects.map")
+    text = (f"{HEAD}listen web\n bind @0\n server s @a\n"
+            f" http-request redirect location %[path,map({path})] code 301 if {{ path,map({path}) -m found }}\n")
+    with site.both(text, 1, NAMED) as outcome:
+        assert [outcome(0, path=f"/old/{i}") for i in (0, count - 1, count)] == ["/new/0", f"/new/{count - 1}", "a"]
+
+
+@pytest.mark.parametrize("lines, message", [
+    ("http-response del-header Strict- -m beg", "Strict-Transport-Security, which Skein controls [headers]"),
+    ("http-request del-header grade -m end", "does not remove Upgrade, which Skein controls [headers]"),
+    ("server t 192.0.2.2:1 check inter 10", "inter, fastinter or downinter is 10ms"),
+    ("bind :443 ssl crt /missing/a.pem", "name its folder with --allow-dir"),
+    ("stick on src if { path /login }", "the rule applies to all requests [balancing]"),
+    ("http-request return status 404 content-type a/b lf-string %[date()]", "not a fixed text [status]"),
+    ("use_backend web if { rand(1000) lt 1 }", "the shares of rand, 1 and 999, must fit"),
+    ("use_backend web if { rand(2) 0 }\n use_backend web if { rand(3) 0 }", "one test of rand"),
+    ("http-request deny if" + "".join(f" {{ hdr(x{i}) a }}" for i in range(40)), ":9: note: the import reached"),
+], ids=lambda text: text[:30])
+def test_a_message_names_the_difference(lines, message):
+    result = translate(f"{HEAD}listen web\n bind :80\n server s 192.0.2.1:1\n {lines}\n", "--strict")
+    assert result.returncode == 1 and message in result.stderr, result.stderr
 
 
 GPC = "http-request deny if { src_get_gpc0 gt 0 }"

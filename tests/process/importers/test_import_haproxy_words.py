@@ -107,7 +107,7 @@ WORDS = {
         "force-tlsv10|no-tlsv12|no-tls-tickets|alpn h2|alpn h2,http/1.1|=alpn http/1.1|npn h2|allow-0rtt",
     "default-server {}": "weight 2|weight 3|weight 2 maxconn 5",
     "server-template s {} app.test:80\nserver a 192.0.2.1:80": "3|4|2-5",
-    "BIND {}": "|accept-proxy|proto h2|=proto h1|=defer-accept|=name web|=transparent|tfo|maxconn 5|interface lo|"
+    "BIND {}": "|accept-proxy|proto h2|=proto h1|defer-accept|=name web|=transparent|tfo|maxconn 5|interface lo|"
                "mss 1400|namespace n|accept-netscaler-cip 5",
     "BIND ssl crt DIR/site.pem ca-file DIR/ca.pem {}":
         "|verify required|verify optional|=verify none|alpn http/1.1|=alpn h2,http/1.1|no-alpn|strict-sni|proto h1|"
