@@ -39,6 +39,7 @@ enum import_kind {
     IMPORT_HEALTH,
     IMPORT_LIMITS,
     IMPORT_LISTENERS,
+    IMPORT_MIRROR,
     IMPORT_PROTOCOL, /* HTTP versions, compression and the strictness of the parser */
     IMPORT_RETRIES,
     IMPORT_ROUTING, /* a condition or a rewrite gives another result for unusual requests */

@@ -19,10 +19,8 @@ void import_need_setting(struct import *import, struct import_place place, const
         !need_is_met(json_object_get(import->needs, field), least)) {
         put(import->needs, field, json_string(least));
     }
-    if (!is_limit) {
-        import_note(import, IMPORT_SETTINGS, place, "required setting: %s: %s in Settings", field,
-                    least);
-    }
+    import_note(import, IMPORT_SETTINGS, place, "required setting: %s: %s in Settings", field,
+                least);
 }
 
 bool import_need_timeout(struct import *import, struct import_place place, bool is_idle,
@@ -40,8 +38,12 @@ bool import_need_timeout(struct import *import, struct import_place place, bool 
 
 void import_need_socket(struct import *import, struct import_place place, const char *path)
 {
-    import_note(
-        import, IMPORT_SETTINGS, place,
+    const char *text = draft_printf(
+        import->draft,
         "required setting: on each node that has this socket, add %.*s to node.socketFolders",
         (int)MAX(strrchr(path, '/') - path, 1L), path);
+    if (json_object_get(import->ids, text) == NULL) { /* once for each folder */
+        put(import->ids, text, json_true());
+        import_note(import, IMPORT_SETTINGS, place, "%s", text);
+    }
 }

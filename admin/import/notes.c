@@ -37,6 +37,7 @@ static const struct {
     [IMPORT_HEALTH] = {"health", IF_STRICT},
     [IMPORT_LIMITS] = {"limits", IF_STRICT},
     [IMPORT_LISTENERS] = {"listeners", IF_STRICT},
+    [IMPORT_MIRROR] = {"mirror", IF_STRICT},
     [IMPORT_PROTOCOL] = {"protocol", IF_STRICT},
     [IMPORT_RETRIES] = {"retries", IF_STRICT},
     [IMPORT_ROUTING] = {"routing", IF_STRICT},

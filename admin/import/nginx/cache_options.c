@@ -237,6 +237,10 @@ static void report_differences(const struct nginx_cache *cache)
         {"proxy_ignore_headers", "Set-Cookie",
          "Skein never stores a response with Set-Cookie, even if the route hides that header"},
         {"proxy_ignore_headers", "Vary", "Skein keeps the variants that Vary names apart"},
+        {"proxy_ignore_headers", "X-Accel-Expires",
+         "Skein stores no response whose X-Accel-Expires is 0 or in the past"},
+        {"proxy_ignore_headers", "X-Accel-Buffering",
+         "Skein stores no response with X-Accel-Buffering: no"},
         {"proxy_cache_methods", "POST", "Skein caches only GET and HEAD"},
         {"proxy_cache_bypass", NULL,
          "a request that bypasses the cache does not renew the stored response; use skeinctl "
@@ -294,7 +298,14 @@ json_t *nginx_cache_spec(const struct nginx_cache *cache, const char *zone)
     if (cache->key_headers != NULL) {
         put(spec, "key", json_pack("{sO}", "headers", cache->key_headers));
     }
-    put_stale(cache, spec, seconds_of(inactive != NULL ? inactive : "10m"));
+    long long unused = seconds_of(inactive != NULL ? inactive : "10m");
+    if (inactive != NULL || valid_seconds(cache, "200") > unused) {
+        REPORT(cache, path,
+               "inactive: Skein serves a response until it expires, even if no client has asked "
+               "for it for %llds; cache.maxTtl shortens that",
+               unused);
+    }
+    put_stale(cache, spec, unused);
     put_lock(cache, spec);
     put(spec, "requestDirectives", json_false());
     report_differences(cache);

@@ -407,6 +407,11 @@ bool ngx_holds(struct walk *walk, const struct test *test)
     if (walk->reading_cache && walk->problem == NULL) {
         check_cache_test(walk, test);
     }
+    if (test->subject == ON_VALUE && !test->is_constant && walk->snippet == NULL &&
+        (template_variables(test->value) &
+         (TEMPLATE_BIT(TEMPLATE_RESPONSE_HEADER) | TEMPLATE_BIT(TEMPLATE_ENDPOINT))) != 0) {
+        PROBLEM(walk, test->at, "a condition or map cannot test a value of the response");
+    }
     bool is_changed = walk->is_raw || (walk->uri.rewrites > 0 && !walk->uri.whole);
     if (test->subject == ON_PATH && (walk->is_resolving || (walk->is_trial && is_changed))) {
         PROBLEM(walk, test->at, "a map of $uri cannot be the result of another map here");

@@ -175,6 +175,9 @@ static const struct grammar {
     {"hash", 2, IMPORT_ERROR, "consistent", NULL},
     {"random", 1, IMPORT_ARGUMENT, "two least_conn", NULL},
     {"least_conn ip_hash ntlm", 1, IMPORT_ERROR, "", NULL},
+    {"keepalive keepalive_requests keepalive_time resolver_timeout", 2, IMPORT_ARGUMENT, "",
+     "local"},
+    {"zone", 3, IMPORT_ARGUMENT, "", NULL},
     {"resolver", 1, IMPORT_ARGUMENT, "valid=[0-9]* ipv[46]=on *[.:]* localhost",
      "ipv[46]=off status_zone=*"},
     {"proxy_cache_path", 2, IMPORT_ARGUMENT, "keys_zone=* inactive=* max_size=*",
@@ -270,7 +273,8 @@ static void need_header_limits(struct config *config, const struct nginx_directi
                 "%s allows a head of %lld bytes, but one above 64 KiB gets 431; if none is that "
                 "large, write large_client_header_buffers 2 32k",
                 WORD(directive, 0), line * count);
-    } else if (directive->words.count == 3) {
+    } else if (directive->words.count == 3 && line * count <= DEFAULT_HEAD_BYTES &&
+               line <= DEFAULT_TARGET_BYTES) {
         DIFFERS(config, IMPORT_TUNING, directive, "%s is left out; the limits of Settings apply",
                 WORD(directive, 0));
     }
@@ -340,13 +344,13 @@ bool ngx_check_directive(struct config *config, struct scope *scope,
         }
         bool is_left_out = row->kind == NOTED || (among(name, "ssl_ciphers ssl_ecdh_curve") &&
                                                   !config->import->is_strict);
+        if (among(name, "client_header_timeout ssl_handshake_timeout keepalive_timeout")) {
+            is_left_out = !import_need_timeout(config->import, directive->place,
+                                               same(name, "keepalive_timeout"),
+                                               ngx_duration(ngx_milliseconds(WORD(directive, 1))));
+        }
         if (is_left_out && !same(WORD(directive, 1), "off")) {
             DIFFERS(config, IMPORT_TUNING, directive, "%s is left out", name);
-        }
-        if (among(name, "client_header_timeout ssl_handshake_timeout keepalive_timeout")) {
-            (void)import_need_timeout(config->import, directive->place,
-                                      same(name, "keepalive_timeout"),
-                                      ngx_duration(ngx_milliseconds(WORD(directive, 1))));
         }
         if (row->kind == MISSING && !among(WORD(directive, 1), "0 0s")) {
             DIFFERS(config, IMPORT_LIMITS, directive,

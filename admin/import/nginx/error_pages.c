@@ -150,6 +150,16 @@ bool ngx_follow_error_page(struct walk *walk, long status)
     return false;
 }
 
+void ngx_check_redirect(struct walk *walk, long status)
+{
+    const struct nginx_directive *page = find_page(walk->scope, status);
+    if (page != NULL && !walk->had_error) {
+        DIFFERS(walk->config, IMPORT_ERROR_PAGE, page,
+                "error_page is left out for the status %ld, so clients get the redirect itself",
+                status);
+    }
+}
+
 static void check_refusal(struct walk *walk, long status, const char *cause)
 {
     const struct nginx_directive *page = find_page(walk->scope, status);

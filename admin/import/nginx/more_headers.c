@@ -76,12 +76,18 @@ static void put_header(struct walk *walk, const struct nginx_directive *at, json
     const char *name = read_header(config, at, text, &value);
     const char *lower = ngx_lower(config, name);
     value = ngx_one_line(config, ngx_render_leniently(walk, at, value, AS_HEADER));
-    if (*value == '\0' && same(lower, NGINX_HSTS)) {
+    bool clears_hsts = *value == '\0' && fnmatch(lower, NGINX_HSTS, 0) == 0;
+    if (clears_hsts) {
         (void)json_object_del(spec, "hsts");
         ngx_check_hidden_hsts(walk, at, spec);
-    } else if (!among(lower, NGINX_FRAMING_HEADERS) &&
-               (*value == '\0' || statuses != NULL ||
-                !ngx_put_special_header(walk, at, spec, name, value))) {
+    }
+    if (*value == '\0' && strchr(lower, '*') != NULL && fnmatch(lower, "content-type", 0) == 0) {
+        DIFFERS(config, IMPORT_HEADERS, at,
+                "%s also removes Content-Type, which nginx keeps; list the whole names", name);
+    }
+    if (!(clears_hsts && same(lower, NGINX_HSTS)) && !among(lower, NGINX_FRAMING_HEADERS) &&
+        (*value == '\0' || statuses != NULL ||
+         !ngx_put_special_header(walk, at, spec, name, value))) {
         json_t *edit = new_edit(name, value);
         put(edit, "always", json_true());
         put(edit, "statuses", json_incref(statuses));

@@ -205,7 +205,10 @@ static void put_charset(struct walk *walk, json_t *spec)
 static void put_hsts(struct walk *walk, json_t *spec, const struct nginx_directive *at,
                      const char *value)
 {
-    if (strcasestr(value, "max-age=") == NULL) {
+    if (strstr(value, "%{") != NULL) {
+        DIFFERS(walk->config, IMPORT_HEADERS, at,
+                "Strict-Transport-Security is left out: Skein sends only a fixed value");
+    } else if (strcasestr(value, "max-age=") == NULL) {
         DIFFERS(walk->config, IMPORT_APPROXIMATION, at,
                 "the header is left out: browsers ignore it without max-age");
     } else if (walk->socket->tls) {
@@ -261,7 +264,7 @@ static void report_filters(struct walk *walk)
     }
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         const struct nginx_directive *at = ngx_setting(walk->scope, names[i]);
-        if (at == NULL || same(WORD(at, 1), "off")) {
+        if (at == NULL || (at->words.count == 2 && same(WORD(at, 1), "off"))) {
             continue;
         }
         if (ngx_can_delegate(walk, names[i])) {
@@ -291,19 +294,40 @@ static const char *value_if_absent(struct walk *walk, const struct nginx_directi
     char *subject = ngx_lower(config, TEXT(config, "$upstream_http_%s", WORD(at, 1)));
     (void)draft_replace(subject, "-", '_');
     const char *value = NULL;
+    const char *otherwise = "";
     bool fits = same(WORD(map, 0), "map") && same(ngx_lower(config, WORD(map, 1)), subject);
     for (size_t i = 0; fits && i < map->children.count; i++) {
         const struct nginx_directive *entry = map->children.items[i];
-        bool is_empty = *WORD(entry, 0) == '\0';
-        value = is_empty ? WORD(entry, 1) : value;
-        fits = is_empty || (same(WORD(entry, 0), "default") && *WORD(entry, 1) == '\0');
+        *(*WORD(entry, 0) == '\0' ? &value : &otherwise) = WORD(entry, 1);
+        fits = among(WORD(entry, 0), " default");
     }
-    /* With proxy_hide_header, the map still sees the endpoint's header. */
+    /* With proxy_hide_header, the map still sees the endpoint's header, and must repeat it. */
     struct list hidden = ngx_settings(walk->scope, "proxy_hide_header");
+    bool is_hidden = false;
     for (size_t i = 0; fits && i < hidden.count; i++) {
-        fits = strcasecmp(WORD(hidden.items[i], 1), WORD(at, 1)) != 0;
+        is_hidden |= strcasecmp(WORD(hidden.items[i], 1), WORD(at, 1)) == 0;
     }
-    return fits ? value : NULL;
+    return fits && strcasecmp(otherwise, is_hidden ? subject : "") == 0 ? value : NULL;
+}
+
+/* Undoes a proxy_hide_header for the statuses for which this add_header repeats the header. */
+static void keep_endpoint_header(const struct nginx_directive *at, json_t *spec)
+{
+    json_t *edits = unconst(value_at(spec, "headers.response"));
+    for (size_t i = 0; i < json_array_size(edits); i++) {
+        json_t *edit = json_array_get(edits, i);
+        if (json_object_size(edit) != 2 || !text_at_is(edit, "action", "Delete") ||
+            strcasecmp(text_at(edit, "name"), WORD(at, 1)) != 0) {
+            continue;
+        }
+        if (same(WORD(at, 3), "always")) {
+            (void)json_array_remove(edits, i);
+        } else {
+            put(edit, "statuses",
+                json_pack("[sssss]", "202-203", "205", "207-300", "305-306", "309-599"));
+        }
+        return;
+    }
 }
 
 struct added_header {
@@ -330,7 +354,15 @@ static void put_header(struct walk *walk, json_t *spec, struct added_header head
         return;
     }
     const char *if_absent = value_if_absent(walk, at);
-    header.value = if_absent != NULL ? if_absent : header.value;
+    if (if_absent != NULL) {
+        header.value = if_absent;
+        keep_endpoint_header(at, spec);
+    }
+    if (if_absent != NULL && same(name, NGINX_HSTS) && walk->socket->tls &&
+        local_status(spec) == 0) {
+        DIFFERS(walk->config, IMPORT_HEADERS, at,
+                "Strict-Transport-Security also replaces that of an endpoint");
+    }
     bool is_special =
         same(name, NGINX_HSTS) || (local_status(spec) != 0 && same(name, "content-type"));
     size_t needed = json_array_size(value_at(spec, "headers.response")) + later;
@@ -494,6 +526,9 @@ void ngx_respond(struct walk *walk, const struct nginx_directive *at, long statu
         !begin_response(walk, at)) {
         return;
     }
+    if ((status >= 301 && status <= 303) || status == 307 || status == 308) {
+        ngx_check_redirect(walk, status);
+    }
     json_t *respond = json_pack("{si}", "status", (int)status);
     put(walk->spec, "respond", respond);
     text = text != NULL && status != 204 && status != 205 && status != 304
@@ -560,6 +595,7 @@ void ngx_redirect(struct walk *walk, const struct nginx_directive *at, long stat
     if (!begin_response(walk, at)) {
         return;
     }
+    ngx_check_redirect(walk, status);
     json_t *redirect = json_pack("{si}", "status", (int)status);
     put(walk->spec, "redirect", redirect);
     ngx_put_response_edits(walk, walk->spec, true);

@@ -26,7 +26,9 @@ static bool compare(struct walk *walk, const struct nginx_directive *at, struct 
 {
     const char *subject = words.items[0];
     const char *operation = words.count > 1 ? words.items[1] : "~";
-    struct test test = ngx_test_of(walk, at, subject);
+    bool asks_presence = words.count == 1 || (among(operation, "= !=") && same(words.items[2], ""));
+    struct test test =
+        asks_presence ? ngx_presence_test_of(walk, at, subject) : ngx_test_of(walk, at, subject);
     test.comparison = strchr(operation, '~') != NULL ? REGEX : EQUALS;
     test.ignore_case = strchr(operation, '*') != NULL;
     test.selects = true;

@@ -321,7 +321,7 @@ void ngx_open_socket(struct config *config, struct socket *socket, json_t *spec)
     }
     if (is_wildcard && !socket->udp && (socket->port == 80 || socket->port == 443)) {
         DIFFERS(config, IMPORT_SETTINGS, socket->directive,
-                "set listen.%s of each node to another port than %ld",
+                "required setting: set listen.%s of each node to another port than %ld",
                 socket->port == 80 ? "http" : "https", socket->port);
     }
 }

@@ -190,6 +190,10 @@ static void route_by_name(struct walk *walk, struct socket *socket,
             return;
         }
     }
+    if (!hostnames) {
+        DIFFERS(config, IMPORT_APPROXIMATION, map,
+                "Skein ignores the final dot of a server name, as nginx does with hostnames");
+    }
     json_t *listener = KEEP(config, json_object());
     json_t *rest = *WORD(otherwise, 1) != '\0'
                        ? with_target(walk, otherwise, WORD(otherwise, 1), common)

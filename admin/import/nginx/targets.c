@@ -37,8 +37,11 @@ static json_t *read_weights(struct walk *walk, const struct nginx_directive *spl
     json_int_t left = WHOLE;
     bool is_round = true;
     bool is_exact = true;
-    for (size_t i = 0; i < split->children.count && left > 0; i++) {
+    for (size_t i = 0; i < split->children.count; i++) {
         const struct nginx_directive *entry = split->children.items[i];
+        if (left == 0 && same(WORD(entry, 0), "*")) {
+            continue;
+        }
         char *end = NULL;
         double exact =
             same(WORD(entry, 0), "*") ? (double)left : strtod(WORD(entry, 0), &end) * PERCENT;
@@ -170,25 +173,34 @@ static void put_mirror(struct walk *walk, const struct nginx_directive *at)
         ngx_put_proxy(walk, pass, copy);
         walk->scope = outer.scope;
         walk->at = outer.at;
+        walk->used_step = outer.used_step;
+        is_plain = walk->problem == NULL;
+        walk->problem = NULL; /* the request itself does not depend on its copy */
     }
     if (!is_plain || !draft_same_fields(&config->draft, walk->spec, copy, NGINX_TARGET_FIELDS) ||
         !has_all(value_at(walk->spec, "headers.request"), value_at(copy, "headers.request"))) {
-        PROBLEM(walk, at,
-                "mirror needs a location with proxy_pass HOST$request_uri that sends the same "
-                "path, headers and body as the request's own");
+        ngx_delegate_or_report(
+            walk, IMPORT_MIRROR, at,
+            "mirror is left out: its location needs proxy_pass HOST$request_uri, without a "
+            "slash before the variable, and must send the request's own path, headers and body");
         return;
     }
-    if (!draft_same_fields(&config->draft, walk->spec, copy, "rewrite.host headers.request")) {
+    if (!draft_same_fields(&config->draft, walk->spec, copy, "rewrite.host")) {
         DIFFERS(config, IMPORT_HEADERS, at,
-                "a copy has the Host and all headers that the endpoint gets");
+                "a copy has the Host that the endpoint gets; set the same one in both locations");
+    }
+    const json_t *edits = value_at(walk->spec, "headers.request");
+    for (size_t i = 0; i < json_array_size(edits); i++) {
+        json_t *edit = json_array_get(edits, i);
+        if (!has_all(value_at(copy, "headers.request"), KEEP(config, json_pack("[O]", edit)))) {
+            DIFFERS(config, IMPORT_HEADERS, at, "a copy also has the %s that the endpoint gets",
+                    text_at_or(edit, "name", "headers"));
+        }
     }
     DIFFERS(config, IMPORT_APPROXIMATION, at, "a request with a body above 1 MiB is not copied");
-    if (walk->problem == NULL &&
-        !ngx_add_item(config, IMPORT_ERROR, at, "mirrors", draft_array(walk->spec, "mirrors"),
-                      ROUTE_MIRRORS_MAX,
-                      json_incref(json_array_get(json_object_get(copy, "to"), 0)))) {
-        ngx_set_problem(walk, at, "");
-    }
+    (void)ngx_add_item(config, IMPORT_MIRROR, at, "mirrors", draft_array(walk->spec, "mirrors"),
+                       ROUTE_MIRRORS_MAX,
+                       json_incref(json_array_get(json_object_get(copy, "to"), 0)));
 }
 
 void ngx_put_targets(struct walk *walk, const struct nginx_directive *pass)

@@ -39,16 +39,44 @@ static struct list literal(struct walk *walk, const char *text)
     return single(walk, LITERAL, text, NULL);
 }
 
-struct test ngx_test_of(struct walk *walk, const struct nginx_directive *at, const char *text)
+/* No condition can read a group, but fixed text beside it shows that the value is present. */
+static struct list without_groups(struct list value)
+{
+    struct list fixed = value;
+    bool has_group = false;
+    for (size_t i = 0; i < value.count; i++) {
+        const struct part *part = value.items[i];
+        has_group |= part->kind == GROUP || ngx_is_value_group(part);
+        if (part->kind == LITERAL && !among(part->text, " 0")) {
+            fixed = (struct list){&value.items[i], 1};
+        }
+    }
+    return has_group ? fixed : value;
+}
+
+static struct test test_of(struct walk *walk, const struct nginx_directive *at, const char *text,
+                           bool asks_presence)
 {
     struct test test = {.at = at, .subject = ON_PATH, .text = ""};
     if (!among(ngx_lower(walk->config, text), "$uri $document_uri")) {
         struct list value = ngx_expand(walk, at, text);
+        value = asks_presence ? without_groups(value) : value;
         test.subject = ON_VALUE;
         test.is_constant = ngx_is_constant(value);
         test.value = ngx_render(walk, at, value, test.is_constant ? AS_CONSTANT : AS_TEST);
     }
     return test;
+}
+
+struct test ngx_test_of(struct walk *walk, const struct nginx_directive *at, const char *text)
+{
+    return test_of(walk, at, text, false);
+}
+
+struct test ngx_presence_test_of(struct walk *walk, const struct nginx_directive *at,
+                                 const char *text)
+{
+    return test_of(walk, at, text, true);
 }
 
 static int narrowest_first(const void *left, const void *right)

@@ -213,6 +213,9 @@ struct list ngx_variable(struct walk *walk, const struct nginx_directive *at, co
 const char *ngx_look_up(struct walk *walk, const struct nginx_directive *map, const char *subject);
 /* Returns a test that lacks only its comparison. */
 struct test ngx_test_of(struct walk *walk, const struct nginx_directive *at, const char *text);
+/* The same, for a test that asks only whether the value is empty or "0". */
+struct test ngx_presence_test_of(struct walk *walk, const struct nginx_directive *at,
+                                 const char *text);
 
 bool ngx_has_valid_referer(struct walk *walk);
 
@@ -298,6 +301,8 @@ const struct nginx_directive *ngx_only_return(const struct scope *location);
 bool ngx_changes_status(const struct scope *scope, long status); /* an error_page might */
 /* Returns whether an error_page takes over a status that nginx itself responds with. */
 bool ngx_follow_error_page(struct walk *walk, long status);
+/* Reports an error_page that would replace a redirect with this status. */
+void ngx_check_redirect(struct walk *walk, long status);
 void ngx_put_error_pages(struct walk *walk, const struct nginx_directive *pass);
 /* Reports an error_page that would send the requests elsewhere that a password or limit refuses. */
 void ngx_check_refusals(struct walk *walk);

@@ -82,16 +82,69 @@ def test_more_headers(site):
     "more_clear_input_headers Authorization; auth_basic a;", "more_set_input_headers 'Host: a';",
     "more_clear_input_headers X-*; proxy_set_header A $http_x_user;", "more_set_input_headers -t text/html 'A: b';",
     "more_clear_input_headers Cookie; proxy_set_header A $cookie_a;", "more_clear_input_headers A; auth_request /a;",
-    "more_clear_input_headers A; rewrite ^ /a last;", "mirror /a;", "mirror /stripped;",
-    "mirror /copy; mirror_request_body off;", "auth_request /edited;", "if ($share = a) { return 403; }"])
+    "more_clear_input_headers A; rewrite ^ /a last;", "auth_request /edited;", "if ($share = a) { return 403; }"])
 def test_what_would_reach_an_endpoint_differently_is_refused(line):
     routes, _ = specs(f"""split_clients $remote_addr $share {{ 50% a; * b; }} server {{
         location /x {{ {line} proxy_pass http://app; }} location = /a {{ proxy_pass http://other; }}
-        location = /copy {{ internal; proxy_pass http://other$request_uri; }}
-        location = /edited {{ internal; more_clear_input_headers A; proxy_pass http://other; }}
-        location = /stripped {{ internal; proxy_set_header Cookie ""; proxy_pass http://other$request_uri; }} }}""",
+        location = /edited {{ internal; more_clear_input_headers A; proxy_pass http://other; }} }}""",
                       "Route", code=1)
     assert [route["respond"] for route in routes if route.get("path") == "/x"] == [{"status": 503}]
+
+
+HSTS = "Strict-Transport-Security"
+
+
+@pytest.mark.parametrize("lines, kind, text", [
+    ("error_page 301 = @e; return 301 /x;", "error-page", "clients get the redirect itself"),
+    ("error_page 302 =200 /copy; rewrite ^ /x redirect;", "error-page", "clients get the redirect itself"),
+    ("error_page 303 = @e; return 303;", "error-page", "clients get the redirect itself"),
+    ("more_clear_headers Strict-*;", "headers", "only where it sends its own"),
+    ("more_clear_headers Content-*;", "headers", "also removes Content-Type"),
+    (f"add_header {HSTS} $absent;", "headers", "also replaces that of an endpoint"),
+    (f"proxy_hide_header {HSTS}; add_header {HSTS} $repeated;", "headers", "also replaces that of an endpoint"),
+    (f"add_header {HSTS} $http_a;", "headers", "only a fixed value"),
+    ("mirror /copy; proxy_set_header Authorization a;", "headers", "a copy also has the Authorization"),
+    *((line, "mirror", "mirror is left out") for line in (
+        "mirror /slash;", "mirror /stripped;", "mirror /tests;", "mirror /copy; mirror_request_body off;",
+        "mirror /copy; rewrite ^ /a break;")),
+])
+def test_a_difference_has_a_kind_and_closes_nothing(lines, kind, text):
+    sent = "$upstream_http_strict_transport_security"
+    routes, notes = specs(f"""map {sent} $absent {{ "" max-age=9; }}
+        map {sent} $repeated {{ "" max-age=9; default {sent}; }} server {{ listen 443 ssl;
+        location / {{ {lines} proxy_pass http://app; }} location @e {{ proxy_pass http://app; }}
+        location = /copy {{ internal; proxy_pass http://other$request_uri; }}
+        location = /slash {{ internal; proxy_pass http://other/$request_uri; }}
+        location = /tests {{ internal; if ($arg_a) {{ return 204; }} proxy_pass http://other$request_uri; }}
+        location = /stripped {{ internal; proxy_set_header Cookie ""; proxy_pass http://other$request_uri; }} }}""",
+                          "Route", "--accept", f"certificate,{kind}")
+    assert re.search(rf"{text}.* \[{kind}\]", notes), notes
+    assert not [route for route in routes if route.get("respond") == {"status": 503}]
+    assert any("mirrors" in route for route in routes) == ("a copy" in text)
+
+
+def test_a_map_that_repeats_a_hidden_header(site, monkeypatch):
+    monkeypatch.setattr(site.origins["a"], "status", lambda path: 404 if "missing" in path else 200)
+    maps = "".join(f'map $upstream_http_x_{name} ${name} {{ "" none; default $upstream_http_x_{name}; }}'
+                   for name in ("origin", "reply"))
+    locations = "".join(f"""location /{word} {{ add_header X-Origin $origin {word}; add_header X-Reply $reply {word};
+        proxy_pass http://@a; }}""" for word in ("", "always"))
+
+    def observe(port, path):
+        response, _ = site.send(port, path=path)
+        return response.status, response.getheader("X-Origin"), response.getheader("X-Reply")
+
+    text = http(f"{maps} server {{ listen @0; proxy_hide_header X-Origin; proxy_hide_header X-Reply; {locations} }}")
+    with both(site, text) as ports:
+        for port in ports:
+            assert [observe(port, path) for path in ("/", "/missing", "/always/missing")] == [
+                (200, "a", "none"), (404, None, None), (404, "a", "none")]
+
+
+def test_no_condition_reads_the_response():
+    (route,), errors = specs("""map $upstream_http_a $v { b c; }
+        server { location / { add_header A $v; proxy_pass http://app; } }""", "Route", *STRICT, code=1)
+    assert "to" in route and "map cannot test a value of the response" in errors and "spec." not in errors
 
 
 def test_hidden_hsts_is_replaced_or_reported(site):
@@ -115,6 +168,7 @@ def test_split_clients(site):
     by_client = site.fill(bound(text, [81])).replace("$request_id", "$remote_addr").replace("25%", "0.5%")
     (route,), errors = specs(by_client, "Route", *STRICT, code=1)
     assert [target["weight"] for target in route["to"]] == [1, 199] and "add --accept balancing" in errors
+    assert "at most 100%" in specs(by_client.replace("0.5% one; * two;", "* two; 1% one;"), "Route", code=1)[1]
 
 
 def test_mirror(site):
@@ -149,12 +203,20 @@ def test_settings_are_required(site):
         server {{ listen 443 ssl; listen 443 quic; {CERTIFICATE} return 204; }}""")
     result = site.run_import(text, *STRICT)
     assert result.returncode == 0 and result.stderr.count("required setting") == 3, result.stderr
+    assert "timeout is left out" not in result.stderr
     refused = site.node.ctl("apply", "-f", "-", stdin=result.stdout)
     assert refused.returncode != 0 and "keepAlive: 600s}, tls: {http3: true}" in refused.stderr
     settings = site.write("""kind: Settings\nmetadata: {name: default}
 spec: {timeouts: {clientHeader: 1m, keepAlive: 10m}, tls: {http3: true}}""", "settings.yaml")
     met = site.run_import(text, *STRICT, "-f", str(settings))
     assert met.returncode == 0 and "required setting" not in met.stderr and "needs-settings" not in met.stdout
+
+
+def test_notes_on_large_heads_and_inactive_responses():
+    _, notes = specs("""large_client_header_buffers 4 16k; proxy_cache_path /c keys_zone=c:1m inactive=1s;
+        server { location / { proxy_cache c; proxy_pass http://app; } }""", "Route", *STRICT)
+    assert "required setting: limits.headerBytes: 65536" in notes and "buffers is left out" not in notes
+    assert "even if no client has asked for it for 1s" in notes
 
 
 @pytest.mark.parametrize("form", ["json", "yaml"])
@@ -191,7 +253,7 @@ def test_unix_sockets(site):
     with (NGINX.running(site.sockets / "nginx.conf", [ready]), site.real(bound(text, real), real),
           site.imported(bound(text, ours), options=STRICT) as notes):
         wait_for(ours)
-        assert f"add {site.sockets} to node.socketFolders [settings]" in notes
+        assert notes.count(f"add {site.sockets} to node.socketFolders [settings]") == 1
         assert observe(real[0], "/uri/a?b") == (200, f"{web} localhost /in/a?b", None)
         for path in "/ /pool /uri/a?b /uri/moved /colon/a /variable/%2F?a /grpc/a /private".split():
             assert observe(ours[0], path) == observe(real[0], path), path
@@ -232,6 +294,16 @@ def test_many_redirects(site, form):
     with both(site, redirects(form, count)) as (real, ours):
         assert site.attempt(real, path=f"/old/{count - 1}") == (301, f"/new/{count - 1}")
         for path in ("/old/0", f"/old/{count - 1}", f"/old/{count}", "/OLD/7", "/old/7?a=b", "/old/%37", "/old/7/"):
+            assert site.attempt(ours, path=path) == site.attempt(real, path=path), path
+
+
+@pytest.mark.parametrize("subject, test", [("$uri", "$new"), ("$uri", '$new != ""'), ("$request_uri", "$new")])
+def test_redirects_with_groups(site, subject, test):
+    text = http(f"""map {subject} $new {{ /old /new; ~^/a/(.*) /b/$1; ~^/c/(?<id>[0-9]+)$ https://c.test/$id; }}
+        server {{ listen @0; if ({test}) {{ return 301 $new; }} location / {{ proxy_pass http://@a; }} }}""")
+    with both(site, text) as (real, ours):
+        assert site.attempt(real, path="/a/x") == (301, "/b/x")
+        for path in ("/old", "/a/", "/a/x", "/a/x?y", "/c/0", "/c/x", "/"):
             assert site.attempt(ours, path=path) == site.attempt(real, path=path), path
 
 
