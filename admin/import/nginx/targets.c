@@ -103,6 +103,7 @@ static void put_shares(struct walk *walk, const struct nginx_directive *pass,
     json_t *targets = KEEP(config, json_array());
     json_t *first = NULL;
     bool has_same_headers = true;
+    bool has_same_host = true;
     for (void *at = json_object_iter(weights); at != NULL && walk->problem == NULL;
          at = json_object_iter_next(weights, at)) {
         struct list value = {0};
@@ -113,6 +114,7 @@ static void put_shares(struct walk *walk, const struct nginx_directive *pass,
         walk->variables = variables;
         first = first != NULL ? first : spec;
         has_same_headers &= draft_same_fields(&config->draft, first, spec, "headers");
+        has_same_host &= draft_same_fields(&config->draft, first, spec, "rewrite.host");
         if (!draft_same_fields(&config->draft, first, spec,
                                NGINX_TARGET_FIELDS " hsts sticky hashKey upgrades rewrite.location "
                                                    "rewrite.cookiePath rewrite.cookieDomain")) {
@@ -127,11 +129,14 @@ static void put_shares(struct walk *walk, const struct nginx_directive *pass,
     for (size_t i = 0; has_same_headers && i < json_array_size(targets); i++) {
         (void)json_object_del(json_array_get(targets, i), "headers");
     }
+    for (size_t i = 0; has_same_host && i < json_array_size(targets); i++) {
+        (void)json_object_del(json_array_get(targets, i), "rewrite");
+    }
     if (!has_same_headers) {
         (void)json_object_del(walk->spec, "headers");
     }
     json_t *rewrite = json_object_get(walk->spec, "rewrite");
-    if (json_object_del(rewrite, "host") == 0 && json_object_size(rewrite) == 0) {
+    if (!has_same_host && json_object_del(rewrite, "host") == 0 && json_object_size(rewrite) == 0) {
         (void)json_object_del(walk->spec, "rewrite");
     }
     put(walk->spec, "to", json_incref(targets));

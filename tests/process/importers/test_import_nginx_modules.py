@@ -185,6 +185,12 @@ def test_mirror(site):
     assert copies[0] == copies[1] and copies[0][:3] == ("POST", "/a%2Fb?c", "a.test")
 
 
+def test_the_manual_s_split_with_a_mirror_needs_only_balancing():
+    manual = (pathlib.Path(__file__).parents[3] / "docs/migration/nginx.md").read_text()
+    routes, _ = specs(re.search(r"```nginx\n(split_clients.*?)```", manual, re.S)[1], "Route", "--accept", "balancing")
+    assert [(len(route["to"]), route["rewrite"]["host"]) for route in routes if "mirrors" in route] == [(2, "%{host}")]
+
+
 def test_directives_of_other_builds():
     text = """upstream u { server 10.0.0.1 slow_start=30s; server 10.0.0.2; sticky cookie id expires=1h path=/a; }
         server { zstd on; zstd_types text/css; gzip on; location / { proxy_pass http://u; }
