@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-FAILURES = (AssertionError, EOFError, LookupError, ValueError, pytest.fail.Exception)
+FAILURES = (AssertionError, ConnectionError, EOFError, LookupError, ValueError, pytest.fail.Exception)
 
 
 def read_differences():
