@@ -382,7 +382,8 @@ static void finish(struct fetch_client *client, CURL *easy, CURLcode code)
     (void)curl->easy_getinfo(easy, CURLINFO_REQUEST_SIZE, &sent_bytes);
     /* Newer libcurl versions also report a TLS server that closes without close_notify. */
     if (fetch->needs_only_status && status >= 200 &&
-        (code == CURLE_RECV_ERROR || code == CURLE_PARTIAL_FILE)) {
+        (code == CURLE_RECV_ERROR || code == CURLE_PARTIAL_FILE || code == CURLE_WRITE_ERROR ||
+         code == CURLE_OPERATION_TIMEDOUT)) {
         code = CURLE_OK;
     }
     fetch->error.text[0] = '\0';

@@ -29,7 +29,7 @@ struct fetch {
     const char *body;           /* NULL: GET, otherwise POST */
     size_t body_len;
     uint32_t timeout_ms;    /* for the whole request; required */
-    bool needs_only_status; /* a response that breaks off after its status is no error */
+    bool needs_only_status; /* a body that breaks off, stalls or is too large is no error */
     bool keeps_nothing;     /* the client keeps neither the connection nor the parsed system CAs */
     bool keeps_connection;  /* despite keeps_nothing */
     bool obeys_proxy_variables; /* without outbound.proxy, https_proxy and no_proxy apply */

@@ -30,9 +30,10 @@ class _Handler(BaseHTTPRequestHandler):
         if status == 200:
             receiver.accepted.append(request)
         self.send_response(status)
-        for name, value in {"Content-Length": "0", **headers}.items():
+        for name, value in {"Content-Length": str(len(receiver.body)), **headers}.items():
             self.send_header(name, value)
         self.end_headers()
+        self.wfile.write(receiver.body)
 
     do_GET = do_POST = _serve
 
@@ -46,6 +47,7 @@ class Receiver(ThreadingHTTPServer):
     def __init__(self, tls=None):
         super().__init__(("127.0.0.1", free_port()), _Handler)
         self.receiver = self
+        self.body = b""  # of every response
         self.attempts, self.accepted, self.scripts = [], [], {}
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}"
         if tls:

@@ -8,6 +8,7 @@
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 enum {
@@ -19,8 +20,59 @@ enum {
     CLOCK_MARGIN_MS = 10000,
 };
 
-/* The order in which a message lists its items. */
-static const enum incident_stage stages[] = {STAGE_CRITICAL, STAGE_WARNING, STAGE_CLOSED};
+/* ---- the order of items ---- */
+
+enum item_rank {
+    RANK_FIRST_CRITICAL, /* the first of its namespace, or any without a namespace */
+    RANK_FIRST_WARNING,  /* the first of a namespace that has no critical one */
+    RANK_CRITICAL,
+    RANK_WARNING,
+    RANK_CLOSED,
+};
+
+struct ranked_item {
+    const struct alert_item *item;
+    enum item_rank rank;
+    size_t turn; /* 0 without a namespace, else its number among those of its namespace */
+};
+
+static int compare_ranked(const void *left, const void *right)
+{
+    const struct ranked_item *a = left, *b = right;
+    if (a->rank != b->rank) {
+        return a->rank < b->rank ? -1 : 1;
+    }
+    if (a->turn != b->turn) {
+        return a->turn < b->turn ? -1 : 1;
+    }
+    return (a->item > b->item) - (a->item < b->item);
+}
+
+/* Only the first items fit a message, so namespaces take turns. Free the result with mem_free. */
+static struct ranked_item *rank_items(const struct alert_message *message)
+{
+    static const enum incident_stage stages[] = {STAGE_CRITICAL, STAGE_WARNING, STAGE_CLOSED};
+    static const enum item_rank first[] = {RANK_FIRST_CRITICAL, RANK_FIRST_WARNING, RANK_CLOSED};
+    static const enum item_rank further[] = {RANK_CRITICAL, RANK_WARNING, RANK_CLOSED};
+    struct ranked_item *ranked = mem_array(message->count + 1, sizeof(*ranked));
+    json_t *turns = json_object(); /* by namespace */
+    for (size_t i = 0; i < ARRAY_LEN(stages) * message->count; i++) {
+        const struct alert_item *item = &message->items[i % message->count];
+        size_t stage = i / message->count, len = incident_namespace_len(item->incident);
+        if (item->stage != stages[stage]) {
+            continue;
+        }
+        const char *subject = item->incident->subject;
+        json_int_t turn = json_integer_value(json_object_getn(turns, subject, len)) + 1;
+        (void)json_object_setn_new_nocheck(turns, subject, len, json_integer(turn));
+        bool is_first = turn == 1 || (len == 0 && item->stage == STAGE_CRITICAL);
+        ranked[i % message->count] = (struct ranked_item){
+            item, is_first ? first[stage] : further[stage], len != 0 ? (size_t)turn : 0};
+    }
+    json_decref(turns);
+    qsort(ranked, message->count, sizeof(*ranked), compare_ranked);
+    return ranked;
+}
 
 static char *take_json(json_t *value)
 {
@@ -84,12 +136,10 @@ static char *write_text(const struct alert_message *message, const char *quote)
     buf_init(&out, BODY_BYTES_MAX);
     size_t left_out[STAGE_CLOSED + 1] = {0};
     bool is_full = false;
-    for (size_t i = 0; i < ARRAY_LEN(stages) * message->count; i++) {
-        const struct alert_item *item = &message->items[i % message->count];
+    struct ranked_item *ranked = rank_items(message);
+    for (size_t i = 0; i < message->count; i++) {
+        const struct alert_item *item = ranked[i].item;
         size_t len = out.len;
-        if (item->stage != stages[i / message->count]) {
-            continue;
-        }
         put_line(&out, message, item, quote);
         is_full |= out.len > ALERT_TEXT_MAX - COUNTS_BYTES;
         if (is_full) {
@@ -97,6 +147,7 @@ static char *write_text(const struct alert_message *message, const char *quote)
             left_out[item->stage]++;
         }
     }
+    mem_free(ranked);
     if (is_full) {
         (void)buf_printf(&out,
                          "\nNot shown: %zu critical, %zu warning, %zu resolved. "
@@ -125,13 +176,11 @@ char *alert_body_json(const struct alert_message *message, bool is_bare)
     json_t *body = json_pack("{s:s}", "text", text);
     if (!is_bare) {
         json_t *records = json_array();
-        for (size_t i = 0; i < ARRAY_LEN(stages) * message->count; i++) {
-            const struct alert_item *item = &message->items[i % message->count];
-            if (item->stage == stages[i / message->count] &&
-                json_array_size(records) < RECORDS_MAX) {
-                (void)json_array_append_new(records, incident_show(item->incident));
-            }
+        struct ranked_item *ranked = rank_items(message);
+        for (size_t i = 0; i < MIN(message->count, (size_t)RECORDS_MAX); i++) {
+            (void)json_array_append_new(records, incident_show(ranked[i].item->incident));
         }
+        mem_free(ranked);
         json_int_t omitted = (json_int_t)(message->count - json_array_size(records));
         (void)json_object_update_new(body, json_pack("{s:s,s:{s:[]},s:s,s:o,s:I}", "content", text,
                                                      "allowed_mentions", "parse", "cluster",

@@ -52,8 +52,10 @@ struct receiver {
     bool is_configured;
     bool reads_clock;
     struct receiver_state state;
-    uint64_t retry_ms;  /* no request before */
-    uint64_t repeat_ms; /* of the heartbeat, or of Alertmanager's open alerts */
+    uint64_t failed_wall_ms; /* with state.failures: the time of the last one */
+    uint64_t retry_ms;       /* no request before */
+    uint64_t shown_ms;       /* the end of WebhookFailing */
+    uint64_t repeat_ms;      /* of the heartbeat, or of Alertmanager's open alerts */
     uint64_t budget_ms;
     int64_t clock_lead_ms;
     bool has_corrected_clock;
@@ -137,10 +139,17 @@ void receivers_free(struct incidents *incidents)
 
 /* ---- the shared state ---- */
 
-static void set_state(struct receiver *receiver, struct receiver_state state)
+/* Peers publish a state until the next attempt, so one that this node adopts may be days old. */
+static void set_state(struct receiver *receiver, struct receiver_state state,
+                      uint64_t since_wall_ms)
 {
+    uint64_t wall_ms = incidents_wall_ms(receiver->incidents), now_ms = time_mono_ms();
+    uint64_t age_ms = wall_ms - MIN(wall_ms, since_wall_ms);
+    uint64_t shown_ms = (uint64_t)state.wait_ms + FAILURE_SHOWN_MS;
     receiver->state = state;
-    receiver->retry_ms = time_mono_ms() + state.wait_ms;
+    receiver->failed_wall_ms = state.failures != 0 ? since_wall_ms : 0;
+    receiver->retry_ms = now_ms + state.wait_ms - MIN(age_ms, (uint64_t)state.wait_ms);
+    receiver->shown_ms = now_ms + shown_ms - MIN(age_ms, shown_ms);
     receiver->incidents->must_share = true;
 }
 
@@ -160,9 +169,11 @@ static void adopt_state(struct receiver *receiver)
         if (fact->version > own->version ||
             (fact->version == own->version && fact->sender > own->sender)) {
             uint32_t outcome = MIN(fact->outcome, (uint32_t)POST_IMPOSSIBLE);
-            set_state(receiver, (struct receiver_state){fact->version, fact->sender, fact->failures,
-                                                        fact->wait_ms, (enum post_outcome)outcome,
-                                                        fact->status});
+            set_state(receiver,
+                      (struct receiver_state){fact->version, fact->sender, fact->failures,
+                                              fact->wait_ms, (enum post_outcome)outcome,
+                                              fact->status},
+                      fact->failed_ms);
         }
         message_free(&fact->base);
     }
@@ -173,13 +184,14 @@ static void publish_state(const struct receiver *receiver)
     const struct receiver_state *state = &receiver->state;
     Skein__Facts__ReceiverFact fact = SKEIN__FACTS__RECEIVER_FACT__INIT;
     fact.has_version = fact.has_sender = fact.has_failures = true;
-    fact.has_wait_ms = fact.has_outcome = fact.has_status = true;
+    fact.has_wait_ms = fact.has_outcome = fact.has_status = fact.has_failed_ms = true;
     fact.version = state->version;
     fact.sender = state->sender;
     fact.failures = state->failures;
     fact.wait_ms = state->wait_ms;
     fact.outcome = state->outcome;
     fact.status = state->status;
+    fact.failed_ms = receiver->failed_wall_ms;
     uint8_t key[RECEIVER_KEY_LEN], value[FACT_VALUE_MAX];
     put_be64(key, receiver->key);
     size_t len = receiver->is_configured ? skein__facts__receiver_fact__pack(&fact, value) : 0;
@@ -204,7 +216,7 @@ void receivers_problems(void *self, struct findings *findings)
     const struct incidents *incidents = self;
     for (const struct receiver *at = incidents->receivers; at != NULL; at = at->next) {
         if (at->is_configured && at->state.failures >= FAILURES_SHOWN &&
-            time_mono_ms() < at->retry_ms + FAILURE_SHOWN_MS) {
+            time_mono_ms() < at->shown_ms) {
             const struct problem_finding finding = {
                 .code = PROBLEM_WebhookFailing, .kind = "Webhook", .subject = at->name};
             struct err_info text;
@@ -293,7 +305,8 @@ static void on_posted(const struct alert_post *post)
         return;
     }
     set_state(receiver,
-              receiver_state_after(receiver->state, gossip_origin(control->core).node, *result));
+              receiver_state_after(receiver->state, gossip_origin(control->core).node, *result),
+              incidents_wall_ms(receiver->incidents));
     receiver->has_corrected_clock = follow_clock(receiver, post) && !receiver->has_corrected_clock;
     if (result->outcome != POST_ACCEPTED || receiver->has_corrected_clock) {
         receiver->repeat_ms = 0;
@@ -451,8 +464,10 @@ static void on_tested(const struct alert_post *post)
             json_string(post_failure_text(result->outcome, result->status, &text)));
     } else if (receiver != NULL && receiver->state.failures != 0) {
         /* The receiver works again, so the problem ends and what is pending is sent now. */
-        set_state(receiver, (struct receiver_state){.version = receiver->state.version + 1,
-                                                    .sender = receiver->state.sender});
+        set_state(receiver,
+                  (struct receiver_state){.version = receiver->state.version + 1,
+                                          .sender = receiver->state.sender},
+                  0);
     }
     if (--test->pending == 0) {
         test->incidents->test_count--;

@@ -312,13 +312,13 @@ static void note_since(uint64_t *since_wall_ms, bool holds)
     }
 }
 
-/* A later handshake can have the name approved again, so an early end loses nothing. */
+/* The handshakes of an exact host never pause, so none could have its name approved again. */
 static bool has_ended(const struct on_demand *self, const struct approval *approval)
 {
     uint64_t end_ms = UINT64_MAX;
-    if (approval->pending_wall_ms != 0) {
-        end_ms =
-            MAX(approval->pending_wall_ms + EXAMINE_MS, approval->since_wall_ms + PENDING_KEEP_MS);
+    if (approval->pending_wall_ms != 0 &&
+        !demand_has_exact_route(self, approval->route, approval->name)) {
+        end_ms = approval->pending_wall_ms + PENDING_KEEP_MS;
     }
     if (approval->unused_wall_ms != 0) {
         end_ms = MIN(end_ms, approval->unused_wall_ms + UNUSED_KEEP_MS);

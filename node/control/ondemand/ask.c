@@ -2,10 +2,12 @@
  * Sends `GET PATH?domain=NAME` to the `ask` Backend of a route, with the client of health checks.
  * Each route has a bounded queue, so a slow Backend delays only its own names.
  */
+#include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
 #include "node/control/ondemand/on_demand_int.h"
 #include "node/control/routing/routing_hosts.h"
@@ -24,6 +26,7 @@ enum {
     ASK_MS = 8000,     /* in all, with the time in the queue */
     PROBE_MS = 5 * 60 * 1000,
     PROBE_TROUBLE_MS = 5000,
+    PROBE_SUSPECT_MS = 1000, /* after a failure for a handshake */
 };
 
 static const size_t pending_max[ASK_PURPOSES] = {
@@ -40,7 +43,9 @@ struct ask {
     uint64_t attempt_end_ms;
     uint64_t end_ms;
     enum ask_result result;
-    char *error; /* with ASK_FAILED */
+    char *error;     /* with ASK_FAILED */
+    char *detail;    /* what `error` leaves out, for the log; may be NULL */
+    bool is_foreign; /* the Backend is of another namespace */
     char name[];
 };
 
@@ -70,6 +75,7 @@ static void free_ask(struct demand_route *route, struct ask *ask)
     HASH_DEL(route->asks, ask);
     route->counts[ask->purpose]--;
     mem_free(ask->error);
+    mem_free(ask->detail);
     mem_free(ask);
 }
 
@@ -102,7 +108,29 @@ static void fail(struct ask *ask, char *error)
 {
     mem_free(ask->error);
     ask->error = error;
+    MEM_FREE(ask->detail);
     ask->result = ASK_FAILED;
+}
+
+/* Tenants see the error, and `why` may have the addresses and names of another namespace. */
+static void fail_look(struct ask *ask, enum look_result result, const char *why)
+{
+    if (!ask->is_foreign) {
+        fail(ask, mem_strdup(why));
+        return;
+    }
+    if (result == LOOK_STATUS && ask->look != NULL) {
+        fail(ask, mem_printf("status %u", look_status(ask->look)));
+        return;
+    }
+    const char *text = "no valid response";
+    if (result == LOOK_CONNECT || result == LOOK_LOCAL) {
+        text = "the connection failed";
+    } else if (result == LOOK_TLS) {
+        text = "TLS failed";
+    }
+    fail(ask, mem_printf("%s; the node's log has the cause", text));
+    ask->detail = mem_strdup(why);
 }
 
 /* Other statuses of 4xx concern the request or the service's load, and not the name. */
@@ -121,7 +149,7 @@ static void on_done(void *arg, enum look_result result, const char *why)
     } else if (result == LOOK_STATUS && is_refusal(look_status(ask->look))) {
         ask->result = ASK_REFUSED;
     } else {
-        fail(ask, mem_strdup(why));
+        fail_look(ask, result, why);
     }
     ask->look = NULL;
 }
@@ -212,6 +240,7 @@ static void attempt(struct on_demand *self, struct demand_route *route, struct a
     struct endpoint_addr addr;
     size_t count = choose_endpoint(pool_of(entry), route->endpoint, &addr);
     ask->endpoint = route->endpoint;
+    ask->is_foreign = !admission_same_namespace(pool_of(entry)->name, route->id);
     ask->may_retry = ++ask->attempts < MIN(count, (size_t)ATTEMPTS_MAX);
     ask->attempt_end_ms =
         ask->may_retry ? MIN(time_mono_ms() + ATTEMPT_MS, ask->end_ms) : ask->end_ms;
@@ -236,8 +265,9 @@ static void attempt(struct on_demand *self, struct demand_route *route, struct a
                                          .done = on_done,
                                          .arg = ask};
         char why[LOOK_TEXT_MAX];
-        if (look_start(&request, &ask->look, why) != LOOK_PENDING) {
-            fail(ask, mem_strdup(why));
+        enum look_result result = look_start(&request, &ask->look, why);
+        if (result != LOOK_PENDING) {
+            fail_look(ask, result, why);
         }
     }
     check_spec_unref(spec);
@@ -247,8 +277,17 @@ static void attempt(struct on_demand *self, struct demand_route *route, struct a
 
 static void note_health(struct demand_route *route, struct ask *ask)
 {
+    /* A stranger chooses the name of a handshake, so only a probe can confirm such a failure. */
+    if (ask->purpose == ASK_FOR_HANDSHAKE && ask->result == ASK_FAILED) {
+        route->probe_ms = MIN(route->probe_ms, time_mono_ms() + PROBE_SUSPECT_MS);
+        return;
+    }
     bool was_unrestricted = route->is_unrestricted;
     bool had_error = route->error != NULL;
+    if (ask->result == ASK_FAILED && ask->detail != NULL &&
+        (!had_error || strcmp(route->error, ask->error) != 0)) {
+        log_warn("on-demand TLS: ask fails", "route=%s reason=\"%s\"", route->id, ask->detail);
+    }
     MEM_FREE(route->error);
     if (ask->result == ASK_FAILED) {
         route->error = mem_strdup(ask->error);

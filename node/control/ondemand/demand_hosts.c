@@ -235,3 +235,13 @@ struct demand_route *demand_route_for(const struct on_demand *self, const char *
     }
     return NULL;
 }
+
+bool demand_has_exact_route(const struct on_demand *self, const char *route_id, const char *name)
+{
+    const struct routing *routing = self->control->routing;
+    const struct route *exact = NULL;
+    struct routing_mark mark = routing_mark(routing);
+    bool is_served = name_on_demand_route(routing, route_id, name, &exact) != NULL;
+    routing_release(routing, mark);
+    return is_served && exact != NULL;
+}

@@ -36,7 +36,7 @@ struct demand_route {
     size_t endpoint;             /* counts failures, and selects the endpoint to use */
     uint64_t probe_ms;           /* when the next probe is due */
     bool is_unrestricted;        /* the last probe was approved */
-    char *error;                 /* of the last request to `ask`, or NULL */
+    char *error;                 /* of a probe or a confirmation, until a success; or NULL */
     char id[];
 };
 
@@ -120,6 +120,8 @@ void demand_hosts_load(struct on_demand *self);
 void demand_hosts_free(struct on_demand *self);
 /* The route that may approve a name, or NULL. */
 struct demand_route *demand_route_for(const struct on_demand *self, const char *name);
+/* Whether a route for exactly this name relies on the certificate that `route_id` orders. */
+bool demand_has_exact_route(const struct on_demand *self, const char *route_id, const char *name);
 
 /* ---- demand_certs.c: what the workers know of each name ---- */
 

@@ -223,8 +223,10 @@ static bool pause_for_certificate(struct quic_conn *conn, const struct hello_pla
     }
     opening->has_paused = true;
     opening->pause.on_end = on_pause_over;
+    /* All unvalidated addresses count as one client, because they may be forged. */
+    static const struct addr unknown = {.sa = {.sa_family = AF_INET}};
     if (!name_pause_begin(worker, &opening->pause, plan->name, plan->is_approved,
-                          &conn->client.addr)) {
+                          opening->is_validated ? &conn->client.addr : &unknown)) {
         return false;
     }
     quic_hello_commit(conn);

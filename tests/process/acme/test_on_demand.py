@@ -34,7 +34,7 @@ APPROVED, PAUSED = "skein_tls_on_demand_approved_names", "skein_tls_on_demand_pa
 
 
 class Ask(Origin):
-    """Permits the names in `known`. `outage` replaces every status, and names that start with "held" wait."""
+    """Permits the names in `known`. `outage` replaces every status, names with "held" wait, and "odd" gets 500."""
 
     def __init__(self):
         super().__init__("ask", status=self.decide)
@@ -45,6 +45,8 @@ class Ask(Origin):
         self.names.append(name)
         if name.startswith("held"):
             self.released.wait()
+        if name.startswith("odd"):
+            return 500
         return self.outage or (204 if name in self.known else 404)
 
     def permit(self, name):
@@ -292,6 +294,39 @@ def test_one_client_cannot_use_up_the_pauses(tier, ca, ask, source):
     until(lambda: owner.api.metric(PAUSED) == 0, "clients that leave free their pauses")
 
 
+def test_unvalidated_quic_addresses_are_one_client(tier, ask):
+    owner, overflows = tier[0], "skein_tls_on_demand_overflows_total"
+    before = owner.api.metric(overflows)
+    with contextlib.ExitStack() as stack:
+        for i in range(34):
+            stack.callback(quic.Connection(owner.https_port, f"held-quic{i}.test", f"127.0.{i + 3}.1", deaf=True).close)
+        until(lambda: owner.api.metric(overflows) == before + 2, "together they have reached the limit of one")
+        stack.enter_context(send_hello(owner, "beside-quic.test"))
+        until(lambda: "beside-quic.test" in ask.names, "another client's name reaches the service")
+        ask.released.set()
+    until(lambda: owner.api.metric(PAUSED) == 0, "the pauses end")
+
+
+def test_only_a_probe_confirms_a_failure_and_tenants_see_no_foreign_address(tier, ask):
+    node = tier[0]
+    known = len(ask.names)
+    assert gets_default(node, "odd.test")
+    assert "fails" not in str(status(node).get("warnings"))
+    until(lambda: any(name.startswith("skein-probe-") for name in ask.names[known:]), "a probe follows")
+    address, headers = f"127.0.0.1:{free_port()}", tenant_headers(node, "shop")
+    try:
+        apply(node, ask_backend(address))
+        assert gets_default(node, "unasked.test")
+        await_problem(node, "OnDemandImpaired", "shop/customers", "the connection failed")
+        for path in ("/v1/problems", node.api.path("routes", "customers", "shop")):
+            text = node.api.call("GET", path, headers=headers, expect=200).text
+            assert "`ask` fails" in text and address not in text, text
+        assert f'route=shop/customers reason="connect to {address}' in node.log()
+    finally:
+        apply(node, ask_backend(ask.address))
+    await_no_problem(node, "OnDemandImpaired")
+
+
 def renew(node, name):
     """What `skeinctl renew` does before it waits."""
     path = node.api.path("certificates", f"acme.{name}", "shop")
@@ -497,5 +532,18 @@ def test_approvals_survive_a_restart_and_end_by_themselves(tmp_path, ask):
         examine_at(time.time() + DAY + 60)
         until(lambda: node.api.metric(APPROVED) == 1, "the approval without a certificate ends")
         assert status(node)["approvedNames"] == 1
+
+        exact = customers("exact", ask.permit("exact.test"), tls={"onDemand": None})
+        assert gets_default(node, "exact.test") and gets_default(node, ask.permit("a.witness.test"))
+        apply(node, exact, customers("witness", "*.witness.test", tls={"onDemand": None}))
+        node.api.delete("certificates", "kept", "shop")
+        examine_at(time.time() + DAY + 120)
+        until(lambda: node.api.metric(APPROVED) == 3, "all three lack a certificate")
+        examine_at(time.time() + DAY + 3 * 3600)
+        until(lambda: node.api.metric(APPROVED) <= 2, "the witness ends")
+        assert node.api.metric(APPROVED) == 2, "an old approval also gets a whole day"
+        examine_at(time.time() + 3 * DAY)
+        until(lambda: node.api.metric(APPROVED) <= 1, "that day ends")
+        assert node.api.metric(APPROVED) == 1, "a route for the name keeps its approval"
     finally:
         cluster.stop()

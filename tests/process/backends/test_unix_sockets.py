@@ -283,11 +283,11 @@ def test_every_node_serves_through_the_shards_of_the_guide(site, own):
         status = site.front.api.get(kind, name)["status"]
         return status.get("warnings", []) + status.get("problems", [])
 
-    assert site.front.get("sharded.test").status in (502, 503)
-    until(lambda: "all traffic is failing" in str(warnings("routes", "app")), "the failure is reported")
     guide = (Path(__file__).parents[3] / "docs/guides/unix-sockets.md").read_text()
     patch, _, shards = guide.partition("## Several nodes")[2].split("```")[1].removeprefix("sh\n").split("\n", 2)
     assert site.owner.ctl(*shlex.split(patch)[1:]).returncode == 0
+    until(lambda: site.front.get("sharded.test").status in (502, 503) and
+          "all traffic is failing" in str(warnings("routes", "app")), "the failure is reported")
     (site.top / "shards.yaml").write_text(shards.removesuffix("END\n"))
     applied = site.owner.ctl("apply", "--strict", "-f", str(site.top / "shards.yaml"))
     assert applied.returncode == 0, applied

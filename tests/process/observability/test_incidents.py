@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import threading
+import time
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -21,6 +22,7 @@ from support.problems import await_no_problem, await_problem
 from support.size import sized
 from support.tenants import tenant_headers
 from support.wait import SLOW, until
+from support.wall_clock import Clock
 
 SECRET = "b7c1e0f4a9d2"
 
@@ -351,3 +353,28 @@ def test_older_member_replicates_incidents(make_cluster, receiver):
         new.wipe()
         cluster.restart(new).wait_ready()
         assert await_incident(new, fault.subject)["id"] == opened["id"]
+
+
+def test_a_large_body_is_no_failure(make_cluster, receiver):
+    node = make_cluster(1, workers=1).start()[0]
+    receiver.body = bytes(2 << 20)
+    set_alerts(node, receiver.webhook("chat"))
+    assert try_receivers(node)["chat"]["ok"]
+
+
+def test_a_restart_does_not_begin_an_old_wait_again(make_cluster, receiver, tmp_path):
+    cluster, clock = make_cluster(2, workers=1), Clock(tmp_path)
+    for node in cluster:
+        node.start([] if node is cluster[0] else [cluster[0].gossip_address], env=clock.env)
+    cluster.wait_ready()
+    receiver.scripts["/beat"] = lambda _: (429, {"Retry-After": 3600 if len(receiver.tried("beat")) > 1 else 1})
+    set_alerts(cluster[0], heartbeat=beating(receiver))
+    for node in cluster:
+        await_problem(node, "WebhookFailing", "(heartbeat)", "429")
+    receiver.scripts.clear()
+    clock.move_to(time.time() + 2 * 3600)
+    sender, peer = by_rank(cluster)  # each has failed once, so it is the turn of the first again
+    sender.stop()
+    sender.start([peer.gossip_address], env=clock.env).wait_ready()
+    await_beats(receiver)
+    await_no_problem(sender, "WebhookFailing")

@@ -266,6 +266,30 @@ static void storm_is_one_message_that_counts_the_rest(void **state UNUSED)
     json_decref(body);
 }
 
+static void one_namespace_cannot_fill_a_message(void **state UNUSED)
+{
+    struct incident noisy = incident_of(1, "noisy/a", 0), node = incident_of(2, "r1", 0);
+    struct incident bank = incident_of(3, "bank/a", 0), shop = incident_of(4, "shop/a", 0);
+    struct alert_item items[63];
+    for (size_t i = 0; i < ARRAY_LEN(items); i++) {
+        items[i] = (struct alert_item){&noisy, STAGE_CRITICAL, STAGE_NONE};
+    }
+    items[60] = (struct alert_item){&shop, STAGE_WARNING, STAGE_NONE};
+    items[61].incident = &bank;
+    items[62].incident = &node;
+    json_t *body =
+        parse(alert_body_json(&(struct alert_message){"edge", items, 63, today_ms, 0}, false));
+    const char *const subjects[] = {"r1", "noisy/a", "bank/a", "shop/a"};
+    const char *const namespaces[] = {"", "noisy", "bank", "shop"};
+    for (size_t i = 0; i < ARRAY_LEN(subjects); i++) {
+        assert_non_null(strstr(text_at(body, "text"), subjects[i]));
+        assert_string_equal(
+            text_at(json_array_get(value_at(body, "incidents"), i), "subject.namespace"),
+            namespaces[i]);
+    }
+    json_decref(body);
+}
+
 static void rise_ends_the_warning_in_alertmanager(void **state UNUSED)
 {
     struct incident incident = incident_of(1, "r1", 0);
@@ -303,6 +327,7 @@ int main(void)
         cmocka_unit_test(lost_write_is_written_again),
         cmocka_unit_test(older_duplicate_takes_the_place_of_the_younger),
         cmocka_unit_test(storm_is_one_message_that_counts_the_rest),
+        cmocka_unit_test(one_namespace_cannot_fill_a_message),
         cmocka_unit_test(rise_ends_the_warning_in_alertmanager),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
