@@ -253,6 +253,7 @@ static void update_report(struct recent_failures *recent, struct route_failures 
     const char *backend = route->flow_key + flow_key_prefix(route->flow_key, 2) + 1;
     const json_t *changes[] = {
         json_object_get(recent->changes, route->subject),
+        json_object_get(recent->changes, "\tShard"),
         json_object_getn(recent->changes, backend, flow_key_prefix(backend, 1))};
     for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
         route->resolved_ms = MAX(route->resolved_ms, (uint64_t)json_integer_value(changes[i]));

@@ -21,7 +21,7 @@ void recent_failures_add(struct recent_failures *recent, const char *key,
                          const struct failed_request *request);
 
 /* A change may be the repair, so it ends the reports of earlier failures. `subject` is the id of a
- * Backend, or "ID\tRoute". */
+ * Backend, "ID\tRoute", or "\tShard" for all routes. */
 void recent_failures_outdate(struct recent_failures *recent, const char *subject, uint64_t wall_ms);
 /* The Route with this subject was deleted. */
 void recent_failures_forget(struct recent_failures *recent, const char *subject);

@@ -224,12 +224,13 @@ static void tier_object_changed(void *self, const struct objects_change *change)
         (void)json_object_clear(tier->backend_problems);
     }
     const struct object *object = is_new ? change->now : change->before;
+    bool is_shard = object->kind->descriptor == &skein__shard__descriptor;
     char key[OBJECT_ID_MAX + 32];
     if (kind_is_endpoint(object->kind)) {
         (void)endpoint_backend_id(object->id, key);
     } else if (kind_is_backend(object->kind)) {
         (void)snprintf(key, sizeof(key), "%s", object->id);
-    } else if (object->kind->descriptor == &skein__shard__descriptor) {
+    } else if (is_shard) {
         (void)snprintf(key, sizeof(key), "\tShard"); /* it may move any route */
     } else {
         (void)snprintf(key, sizeof(key), "%s\t%s", object->id, object->kind->name);
@@ -241,8 +242,9 @@ static void tier_object_changed(void *self, const struct objects_change *change)
     if ((is_new && tier->failing == NULL) || json_object_size(tier->changes) >= CHANGES_MAX) {
         return;
     }
-    /* Failures in the second of a creation most likely come after it. */
-    uint64_t tick = MAX(tier->meter->tick - is_new, rpc_json_number(tier->changes, key));
+    /* Failures in the second of a creation most likely come after it, except for a Shard. */
+    uint64_t tick =
+        MAX(tier->meter->tick - (is_new && !is_shard), rpc_json_number(tier->changes, key));
     (void)json_object_set_new(tier->changes, key, json_integer((json_int_t)tick));
 }
 
