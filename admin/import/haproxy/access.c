@@ -155,6 +155,12 @@ static bool can_refuse(const struct section *backend)
             hap_find(backend->settings, "server-template") == NULL);
 }
 
+bool hap_may_refuse(const struct rule *rule)
+{
+    return rule->action == DENY || rule->action == ANSWER ||
+           (rule->action == USE_BACKEND && can_refuse(rule->backend));
+}
+
 /* Makes a test of the Host exact where another spelling would take a request from an access rule.
  */
 static void bound_hosts(struct config *config, const struct section *section)

@@ -235,6 +235,15 @@ static bool read_host(const struct reader *reader, struct test *test, const char
     if (has_port) {
         put(reader->config->hosts, pattern, json_true());
     }
+    if (reader->no_port && !server_name &&
+        (test->comparison == EQUALS || test->comparison == ENDS)) {
+        struct test exact = *test;
+        exact.comparison = REGEX;
+        exact.value = exact.spelling =
+            hap_printf(reader->config, "^%s%s(?::|$)", test->comparison == ENDS ? "[^:]*" : "",
+                       hap_quote(reader->config, pattern));
+        test->portless = hap_test(reader->config, exact);
+    }
     if (test->comparison >= REGEX) {
         /* A delimiter follows the name whether or not it has a port. */
         bool insensitive = reader->method == DOMAIN && test->ignore_case && !has_port;

@@ -72,8 +72,9 @@ struct test {
     const char *name;
     const char *value;
     const char *spelling; /* HOST: the pattern for the Host as received, or NULL for any spelling */
-    const char *domain;   /* HOST: the name that -i -m dom looks for, or NULL */
-    const char *key;      /* equal for tests that differ at most in negation */
+    const struct test *portless; /* HOST without its port: the exact test of the Host as received */
+    const char *domain;          /* HOST: the name that -i -m dom looks for, or NULL */
+    const char *key;             /* equal for tests that differ at most in negation */
     const char *variable; /* the test reads this variable, which is expected to hold `definition` */
     const char *definition;
     json_t *networks;

@@ -19,7 +19,8 @@ static bool is_concrete(const struct walk *walk)
 static bool ignores_spelling(const struct walk *walk)
 {
     long port = walk->entry->port;
-    return (port == 0 || port == 80 || port == 443) && json_object_size(walk->config->hosts) == 0;
+    return !walk->is_exact && (port == 0 || port == 80 || port == 443) &&
+           json_object_size(walk->config->hosts) == 0;
 }
 
 struct view hap_view_of(const struct walk *walk, const struct state *state)
@@ -126,6 +127,17 @@ static enum verdict decide_host(const struct walk *walk, const struct test *test
         exact = !test->ignore_case && !same(test->spelling, test->value);
     }
     return verdict == YES && exact ? UNDECIDED : verdict;
+}
+
+bool hap_is_loose(const struct walk *walk, const struct test *test, enum verdict verdict)
+{
+    if (test->subject != HOST) {
+        return test->subject == VALUE && test->comparison != FOUND &&
+               strstr(test->name, "%{tls.serverName}") != NULL;
+    }
+    bool is_server_name = *test->name == '\0';
+    return verdict != NO && (is_server_name || test->portless != NULL ||
+                             (verdict == YES && test->spelling != NULL && ignores_spelling(walk)));
 }
 
 /* What the last rewrite says about a test of its result. */

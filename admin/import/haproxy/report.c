@@ -256,6 +256,9 @@ static void close_backends(struct config *config, const struct list *sections)
         const struct section *section = sections->items[i];
         for (void *at = json_object_iter(section->emitted); at != NULL;
              at = json_object_iter_next(section->emitted, at)) {
+            if (*text_of(json_object_iter_value(at)) == '\0') {
+                continue;
+            }
             put(names, text_of(json_object_iter_value(at)), json_true());
             NOTE(config, section->head, "Backend %s has no endpoints until the errors are resolved",
                  text_of(json_object_iter_value(at)));

@@ -4,11 +4,17 @@
  * At a test that is still undecided, the walk first assumes that it holds and emits the routes of
  * that case, then continues knowing that it fails. Earlier routes get higher priorities, so no
  * route needs a negated match.
+ *
+ * A walk takes all spellings of its host for the plain name. If one condition tells them apart, a
+ * request could satisfy the rule that admits it and miss the one that refuses it. So a walk that
+ * has access rules then starts again, and compares every Host as HAProxy does.
  */
 #include "admin/import/haproxy/backend.h"
 #include "admin/import/haproxy/rules.h"
 #include "admin/import/haproxy/walk.h"
 #include "node/base/check.h"
+
+#include <strings.h>
 
 enum { ROUTE_WORK = 4096 };
 
@@ -493,6 +499,11 @@ static void branch(struct walk *walk, const struct state *state, const struct li
         enum verdict verdict = hap_decide(walk, state, test);
         possible &= verdict != NO;
         if (verdict != YES) {
+            bool tells_apart =
+                test->spelling != NULL || strstr(test->name, "%{request.header.host") != NULL;
+            if (tells_apart && walk->is_guarded && !walk->is_exact) {
+                walk->is_exact = walk->config->starts_again = true;
+            }
             walk->assumed[walk->depth++] = test;
             (void)json_object_clear(walk->failed[walk->depth]);
         }
@@ -522,7 +533,25 @@ static bool resolve_tests(struct walk *walk, const struct state *state, struct r
     struct list tests = rule->tests;
     for (size_t i = 0; i < tests.count; i++) {
         struct test *test = hap_resolve(&view, rule->line, tests.items[i]);
-        if (hap_decide(walk, state, test) == (test->negated ? YES : NO)) {
+        enum verdict verdict = hap_decide(walk, state, test);
+        bool denies = rule->action == DENY && !test->negated;
+        if (walk->is_exact && test->subject == HOST && test->portless != NULL && verdict != NO &&
+            !denies) {
+            struct test exact = *test->portless;
+            exact.negated = test->negated;
+            exact.variable = NULL;
+            test = hap_test(walk->config, exact);
+            verdict = hap_decide(walk, state, test);
+        }
+        if (test->comparison == FOUND && test->occurrence <= 1 &&
+            (test->subject == HOST || test->subject == HEADER) &&
+            strcasecmp(test->name, "host") == 0) {
+            REPORT(walk->config, rule->line, IMPORT_APPROXIMATION,
+                   "this test always finds a Host: an HTTP/1.0 request without one gets the node's "
+                   "address");
+        }
+        walk->is_loose |= !denies && hap_is_loose(walk, test, verdict);
+        if (verdict == (test->negated ? YES : NO)) {
             return false;
         }
         if (test != tests.items[i] && rule->tests.items == tests.items) {
@@ -783,13 +812,14 @@ static void run(struct walk *walk, struct state state)
     finish(walk, &state, verdict == YES);
 }
 
-struct list hap_derive(struct config *config, const struct entry *entry, const char *host,
-                       struct list rules)
+static struct list derive(struct config *config, const struct entry *entry, const char *host,
+                          struct list rules, bool is_exact)
 {
-    struct walk walk = {.config = config, .entry = entry, .host = host};
+    struct walk walk = {.config = config, .entry = entry, .host = host, .is_exact = is_exact};
     struct state state = {0};
     for (size_t i = 0; i < rules.count; i++) {
         hap_push(config, &walk.rules[part_of(rules.items[i], false)], rules.items[i]);
+        walk.is_guarded = walk.is_guarded || hap_may_refuse(rules.items[i]);
     }
     if (entry->closed) {
         state.part = PARTS;
@@ -802,9 +832,20 @@ struct list hap_derive(struct config *config, const struct entry *entry, const c
     for (size_t i = 0; i < ARRAY_LEN(walk.failed); i++) {
         json_decref(walk.failed[i]);
     }
-    if (config->starts_again) { /* at most once for each line */
+    if (config->starts_again) { /* at most once for each line, and once for is_exact */
         config->starts_again = false;
-        return hap_derive(config, entry, host, rules);
+        return derive(config, entry, host, rules, walk.is_exact);
+    }
+    if (walk.is_loose) {
+        REPORT(config, entry->frontend->head, IMPORT_APPROXIMATION,
+               "a Host or TLS server name with capitals, a final dot or a port can be routed and "
+               "admitted like the plain name");
     }
     return walk.results;
+}
+
+struct list hap_derive(struct config *config, const struct entry *entry, const char *host,
+                       struct list rules)
+{
+    return derive(config, entry, host, rules, false);
 }

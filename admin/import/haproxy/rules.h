@@ -104,6 +104,7 @@ static inline bool hap_is_cache_rule(const struct rule *rule)
 
 /* access.c: makes the approximated tests of access rules err to the closed side. */
 void hap_bound_access(struct config *config, struct section *section);
+bool hap_may_refuse(const struct rule *rule); /* itself, or through its backend */
 
 /*
  * These read the action in the words from `at`, its verb, to `end` into the rule. They return why

@@ -30,7 +30,10 @@ struct walk {
     size_t depth;
     const struct rule *effects[EFFECTS_MAX];
     struct list results;
-    bool has_raw; /* an earlier route has pathForm: Raw */
+    bool has_raw;    /* an earlier route has pathForm: Raw */
+    bool is_guarded; /* a rule or backend can refuse requests */
+    bool is_exact;   /* tests of the Host compare it as it was received */
+    bool is_loose;   /* hap_is_loose held for a test */
 };
 
 /* The progress of one request; copied for each case. */
@@ -59,6 +62,8 @@ struct state {
 
 struct view hap_view_of(const struct walk *walk, const struct state *state);
 /* Whether earlier routes take all requests for which the tests with these keys hold. */
+/* Whether a test with this verdict takes other spellings of a name for the plain one. */
+bool hap_is_loose(const struct walk *walk, const struct test *test, enum verdict verdict);
 bool hap_has_failed(const struct walk *walk, const char *key);
 /* Takes a resolved test, and disregards its negation. */
 enum verdict hap_decide(const struct walk *walk, const struct state *state,

@@ -402,6 +402,22 @@ size_t ngx_find_holding(struct walk *walk, struct list items,
     return idx;
 }
 
+/* Reports a test of a name that a node completes or normalizes before it runs the test. */
+static void report_name_test(struct walk *walk, const struct test *test)
+{
+    if (test->subject != ON_VALUE || test->is_constant || test->at == NULL) {
+        return;
+    }
+    if (strstr(test->value, "%{tls.serverName}") != NULL) {
+        DIFFERS(walk->config, IMPORT_APPROXIMATION, test->at,
+                "a TLS server name with capitals or a final dot is tested like the plain name");
+    }
+    if (strstr(test->value, "%{request.header.host}") != NULL) {
+        DIFFERS(walk->config, IMPORT_APPROXIMATION, test->at,
+                "this test sees the node's address as the Host of an HTTP/1.0 request without one");
+    }
+}
+
 bool ngx_holds(struct walk *walk, const struct test *test)
 {
     if (walk->reading_cache && walk->problem == NULL) {
@@ -433,6 +449,7 @@ bool ngx_holds(struct walk *walk, const struct test *test)
     }
     struct list *choices = &walk->trail->choices;
     if (walk->position == choices->count) {
+        report_name_test(walk, test);
         struct choice *next = choose(walk, test);
         next->assumed_before = count_assumed(choices);
         PUSH(walk->config, choices, next);

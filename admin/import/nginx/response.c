@@ -6,7 +6,7 @@
 
 #include <strings.h>
 
-enum { CLOSE_STATUS = 444, METHODS_MAX = 16 };
+enum { METHODS_MAX = 16 };
 
 /* The statuses to which add_header without `always`, and expires, apply. */
 static json_t *usual_statuses(void)
@@ -517,7 +517,8 @@ void ngx_respond(struct walk *walk, const struct nginx_directive *at, long statu
         walk->sign_in->status = status;
         return;
     }
-    if (status == CLOSE_STATUS && text == NULL && walk->needs_nginx == NULL) {
+    bool closes = status == 408 || status == 444 || status == 499;
+    if (closes && text == NULL && walk->needs_nginx == NULL) {
         (void)begin_response(walk, at);
         put(walk->spec, "respond", json_pack("{sb}", "close", true));
         return;

@@ -183,6 +183,11 @@ static void add_server(struct config *config, struct socket_index *index, struct
             if (same(WORD(directive, j), "$hostname")) {
                 LOST(config, directive, "write the machine's name in place of $hostname");
             }
+            if (*WORD(directive, j) == '\0') {
+                DIFFERS(config, IMPORT_APPROXIMATION, directive,
+                        "the empty name selects no request: an HTTP/1.0 request without Host has "
+                        "the node's address as its Host");
+            }
             ngx_add_name(config, socket, server, WORD(directive, j));
         }
     }

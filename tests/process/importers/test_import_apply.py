@@ -233,3 +233,19 @@ def test_another_import_cannot_open_a_server_for_ipv6(site, order):
     refused = site.node.ctl("apply", "-f", "-", stdin=second)
     assert refused.returncode == 1 and "import their servers together" in refused.stderr
     assert "port 0" not in refused.stderr
+
+
+def test_the_statuses_for_which_nginx_closes_the_connection(site):
+    text = server("a.test", "error_page 408 = @e; location @e { proxy_pass http://backend; }"
+                  "location /408 { return 408; } location /499 { return 499; } location /text { return 408 late; }")
+    with site.both(f"events {{}} http {{ access_log off; {text} }}".replace("listen 80", "listen @0"), 1) as outcome:
+        assert [outcome(0, path=path) for path in ("/408", "/499", "/text")] == ["closed", "closed", 408]
+
+
+@pytest.mark.parametrize("body, note", [
+    ('server_name ""; return 444;', "HTTP/1.0"),
+    ('if ($http_host = "") { return 403; }', "HTTP/1.0"),
+    ("if ($ssl_server_name != a.test) { return 403; }", "like the plain name")])
+def test_a_name_that_a_node_normalizes_is_reported(site, body, note):
+    result = site.run_import(server("a.test", body + location("/")))
+    assert result.returncode == 0 and note in result.stderr, result.stderr

@@ -119,6 +119,54 @@ def test_no_spelling_of_the_host_passes_an_access_rule(site, rules):
                     for host in ("a.test", "A.test", "a.test:80", "a.test:99", "a.test.")] == [200, 200, 403, 403, 403]
 
 
+USE_A = "use_backend a if { hdr(host) -i a.test }"
+
+
+@pytest.mark.parametrize("rules", [
+    f"http-request deny if {{ base_beg -i a.test/admin }}\n {USE_A}",
+    f"http-request redirect location /login if {{ base_reg -i ^a.test/admin }}\n {USE_A}\n default_backend b",
+    f"use_backend denies if {{ base -i a.test/admin }}\n {USE_A}",
+    f"http-request set-header X-H %[req.hdr(host)]\n"
+    f" http-request deny if {{ path /admin }} {{ hdr(X-H) a.test }}\n {USE_A}",
+    "http-request deny if { base_reg ^a.test(:80)?/admin }\n use_backend a if { req.hdr(host),field(1,:) a.test }",
+    f"use_backend denies if {{ hdr(host) -i a.test }} {{ path /admin }}\n"
+    f" use_backend denies if {{ path /x }}\n {USE_A}"])
+def test_a_rule_that_reads_the_raw_host_makes_the_other_tests_exact(site, rules):
+    text = f"{HEAD}frontend f\n bind @0\n {rules}\n{BACKENDS}backend denies\n http-request deny\n"
+    real = free_port()
+    with site.real(bound(text, [real]), [real]), site.imported(bound(text, [80], "*"), options=NAMED):
+        for host in ("a.test", "A.test", "a.test:80", "a.test:99", "a.test."):
+            for path in ("/", "/admin"):
+                expected, got = (site.attempt(port, path=path, headers={"Host": host})[:2]
+                                 for port in (real, site.ports[0]))
+                assert got == expected, (host, path)
+
+
+@pytest.mark.parametrize("rules, note", [
+    (USE_A, "like the plain name"),
+    ("http-request deny unless { req.hdr(host),field(1,:) a.test }", "like the plain name"),
+    ("http-request deny unless { ssl_fc_sni -i a.test }", "like the plain name"),
+    ("http-request set-var(txn.ok) bool(true) if { hdr(host) -i a.test }\n"
+     " http-request deny unless { var(txn.ok) -m bool }", "like the plain name"),
+    ("http-request deny unless { req.hdr(host) -m found }", "HTTP/1.0"),
+    ("http-request deny if { hdr_cnt(host) eq 0 }", "HTTP/1.0")])
+def test_a_name_that_a_node_normalizes_is_reported_once(site, rules, note):
+    result = site.run_import(f"{HEAD}frontend f\n bind :80\n bind :443 ssl crt {site.folder}/site.pem\n {rules}\n"
+                             f" default_backend b\n{BACKENDS}")
+    lines = [line for line in result.stderr.splitlines() if note in line]
+    assert result.returncode == 0 and len(lines) == 1 and lines[0].endswith("[approximation]"), result.stderr
+
+
+@pytest.mark.parametrize("rest", ["", " server s @a\n no-such-keyword\n"])
+def test_a_new_import_removes_the_last_endpoint(site, rest):
+    text = f"{HEAD}frontend f\n bind :80\n default_backend pool\nbackend pool\n"
+    with site.imported(text + " server s @a\n", options=NAMED):
+        assert site.attempt(site.ports[0])[:2] == (200, "a")
+        applied = site.node.ctl("apply", "--force", "-f", "-", stdin=site.run_import(text + rest, *NAMED).stdout)
+        assert applied.returncode == 0, applied.stderr
+        assert site.attempt(site.ports[0])[0] == 503
+
+
 def test_a_large_map_of_redirects(site):
     count = sized(40, 5000)
     path = site.write("".join(f"/old/{i} /new/{i}\n" for i in range(count)), "redirects.map")
