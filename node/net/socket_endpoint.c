@@ -198,6 +198,13 @@ static bool is_own(const struct stat *socket)
 
 /* ---- one socket ---- */
 
+/* The time tells a file that has been moved away and back, or that has a reused number. */
+static uint64_t hash_file(const struct stat *info)
+{
+    uint64_t changed = hash_mix64((uint64_t)info->st_ctim.tv_sec) ^ (uint64_t)info->st_ctim.tv_nsec;
+    return hash_mix64(hash_mix64(hash_mix64(info->st_dev) ^ info->st_ino) ^ changed);
+}
+
 static int verify(int fd, const char *path, const char *grant, uint64_t *ret_file)
 {
     char real[PATH_MAX];
@@ -219,7 +226,7 @@ static int verify(int fd, const char *path, const char *grant, uint64_t *ret_fil
     if (!S_ISSOCK(info.st_mode)) {
         return ENOTSOCK;
     }
-    *ret_file = hash_mix64(info.st_dev) ^ info.st_ino;
+    *ret_file = hash_file(&info);
     return is_own(&info) ? SOCKET_IS_OWN : 0;
 }
 
@@ -341,6 +348,11 @@ uint64_t socket_endpoint_file(const struct endpoint_addr *addr)
     if (error == ENOENT || error == ENOTDIR || error == EMFILE || error == ENFILE ||
         error == ENOMEM) {
         return SOCKET_FILE_UNKNOWN;
+    }
+    /* Connections may have reached another socket while a link was briefly turned away. */
+    struct stat link;
+    if (error == 0 && lstat(socket_path_of(addr->socket), &link) == 0 && S_ISLNK(link.st_mode)) {
+        file ^= hash_file(&link);
     }
     return error == 0 ? file : SOCKET_FILE_REFUSED;
 }

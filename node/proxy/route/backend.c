@@ -244,8 +244,11 @@ static struct endpoint *entry_endpoint(const struct endpoint_set *old,
         struct endpoint *endpoint = endpoint_new(&from->addr, slot_count);
         atomic_init(&endpoint->flags, from->down ? ENDPOINT_DOWN : 0);
         atomic_init(&endpoint->is_pending, from->pending);
-        if (old->count != 0 && found == NULL) {
+        bool is_new_server = found == NULL || endpoint_socket_is_replaced(found->endpoint, false);
+        if (is_new_server && old->count > (found != NULL ? 1U : 0U)) {
             endpoint_ramp(endpoint, time_mono_ms()); /* it joins others, who are warm */
+        } else if (found != NULL && (endpoint_flags(found->endpoint) & ENDPOINT_RAMPING) != 0) {
+            endpoint_ramp(endpoint, atomic_load(&found->endpoint->ramp_from_ms));
         }
         return endpoint;
     }

@@ -315,6 +315,32 @@ def test_keep_alive_connections_end_with_their_socket(site, own):
     until(lambda: site.owner.get(host).status in (502, 503), "the path is refused")
 
 
+def test_a_link_that_is_turned_back_takes_its_requests_back(site, own):
+    def turn_to(name):
+        (site.here / "new").symlink_to(name)
+        os.rename(site.here / "new", site.here / "current")
+
+    own(Server(site.here / "blue")), own(Server(site.here / "green"))
+    turn_to("blue")
+    host = site.serve("turned", site.here / "current")
+    turn_to("green")
+    assert site.owner.get(host).text == "green"  # the first connection, most likely before the next inspection
+    turn_to("blue")
+    until(lambda: {site.owner.get(host).text for _ in range(20)} == {"blue"}, "the connection to green is retired")
+
+
+def test_a_replaced_socket_starts_slowly(site, own):
+    own(Server(site.here / "warm")), own(Server(site.here / "cold"))
+    site.serve("slow", site.here / "warm", site.here / "cold", slowStart="1h")
+    os.rename(own(Server(site.here / "colder")).server_address, site.here / "cold")
+
+    def verdicts():
+        return {item["spec"]["address"].rpartition("/")[2]: item["status"].get("verdict")
+                for item in site.owner.api.list("endpoints") if item["spec"]["backend"] == "slow"}
+
+    until(lambda: verdicts() == {"warm": "Serving", "cold": "Ramping"}, "only the new server ramps")
+
+
 def test_expose_and_explain_name_a_socket_that_cannot_work(site, own):
     exposed = site.owner.ctl("expose", "missing.test", f"unix:{site.here}/missing")
     assert "cannot be used on r1: the socket does not exist" in exposed.stdout + exposed.stderr, exposed
