@@ -17,7 +17,7 @@ static bool prompt_name(const struct endpoint_node *node, uint64_t now_ms)
 {
     const struct pool *pool = node->pool;
     struct endpoint_addr addrs[RESOLVER_ADDRS_MAX];
-    size_t count = node_addresses(node, addrs);
+    size_t count = node->watch != NULL ? node_addresses(node, addrs) : 0;
     bool has_down = false;
     for (size_t i = 0; i < count; i++) {
         const struct watched *watched = pool_find_watched(pool, &addrs[i]);

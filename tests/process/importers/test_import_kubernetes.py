@@ -200,7 +200,7 @@ def test_custom_http_errors_without_a_default_backend_keep_the_status():
 ])
 def test_a_service_without_slices(given, port, address):
     [spec] = specs(run([openshift("web", port={"targetPort": port}), *given]), "Backend")
-    assert spec["endpoints"] == ([{"address": address}] if address else [])
+    assert spec.get("endpoints") == (address and [{"address": address}])
 
 
 def test_json_escapes_and_numbers():
@@ -210,8 +210,7 @@ def test_json_escapes_and_numbers():
 
 def test_passthrough_defaults():
     result = run([openshift("db", annotations={"timeout": "90000"}, tls={"termination": "passthrough"})])
-    assert specs(result, "Backend") == [
-        {"balance": "Source", "healthCheck": {"type": "Tcp"}, "panicPercent": 0, "endpoints": []}]
+    assert specs(result, "Backend") == [{"balance": "Source", "healthCheck": {"type": "Tcp"}, "panicPercent": 0}]
     assert specs(result, "Route")[0]["timeouts"] == {"tunnel": "1m30s"}
 
 

@@ -219,3 +219,12 @@ def test_failing_clients_of_non_tls_are_a_problem_of_its_backend(shared, unique)
                                        for one in problems(node)), "the problem names the Listener", 60, pause=0.1)
     finally:
         node.api.delete("listeners", unique)
+
+
+def test_a_dead_address_beside_a_name(shared, unique, make_origin):
+    """A failed connect prompts a lookup, which an endpoint without a name must be spared."""
+    dead = f"127.0.0.1:{free_port()}"
+    host = deploy(shared, unique, f"localhost:{make_origin('good').port}", dead)
+    until(lambda: status(shared[0], host) == 200
+          and ("EndpointUnreachable", "Warning", f"{unique}/{dead}") in listed(shared[0], unique),
+          "the dead address is a problem", 60, pause=0.1)
