@@ -163,6 +163,8 @@ void alerts_keep_secrets(ProtobufCMessage *now, const ProtobufCMessage *before)
             keep_text(&webhook->url, old->url);
             keep_text(&webhook->authorization,
                       strcmp(webhook->url, old->url) == 0 ? old->authorization : NULL);
+        } else if (old != NULL && webhook->url == NULL) {
+            keep_text(&webhook->authorization, old->authorization);
         }
     }
     if (alerts->heartbeat != NULL && stored->heartbeat != NULL) {
