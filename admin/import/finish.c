@@ -162,20 +162,8 @@ static const char *list_needs(struct import *import)
     return list;
 }
 
-/* Applying a Backend without the list would keep the endpoints of an earlier import. */
-static void state_endpoints(struct import *import)
-{
-    for (size_t i = 0; i < json_array_size(import->objects); i++) {
-        json_t *object = json_array_get(import->objects, i);
-        if (text_at_is(object, "kind", "Backend")) {
-            (void)draft_array(json_object_get(object, "spec"), "endpoints");
-        }
-    }
-}
-
 void import_finish(struct import *import)
 {
-    state_endpoints(import);
     if (import->uses_acme) {
         import_use_acme(import);
     }

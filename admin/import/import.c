@@ -311,6 +311,11 @@ const char *import_add(struct import *import, const char *kind, const char *text
             import_name(import, kind, namespace_, text, draft_new(import->draft, IMPORT_NAME_SIZE));
     }
     json_t *document = import_object(kind, namespace_, name, json_incref(spec));
+    /* Applying a Backend without the list would keep the endpoints of an earlier import. */
+    if (same(kind, "Backend") && json_object_get(spec, "endpoints") == NULL) {
+        put(document, "spec", json_copy(spec));
+        (void)draft_array(json_object_get(document, "spec"), "endpoints");
+    }
     if (import->name == NULL && among(kind, "Route TcpRoute UdpRoute Backend")) {
         import_mark(document, "annotations", IMPORT_LABEL, "unnamed");
     }

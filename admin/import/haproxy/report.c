@@ -268,7 +268,7 @@ static void close_backends(struct config *config, const struct list *sections)
         json_t *object = json_array_get(config->import->objects, i);
         if (same(text_at(object, "kind"), "Backend") &&
             json_object_get(names, text_at(json_object_get(object, "metadata"), "name")) != NULL) {
-            put(object, "spec", json_object());
+            put(object, "spec", json_pack("{s[]}", "endpoints"));
         }
     }
 }

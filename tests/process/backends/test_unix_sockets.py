@@ -334,11 +334,12 @@ def test_a_replaced_socket_starts_slowly(site, own):
     site.serve("slow", site.here / "warm", site.here / "cold", slowStart="1h")
     os.rename(own(Server(site.here / "colder")).server_address, site.here / "cold")
 
-    def verdicts():
-        return {item["spec"]["address"].rpartition("/")[2]: item["status"].get("verdict")
-                for item in site.owner.api.list("endpoints") if item["spec"]["backend"] == "slow"}
+    def ramping():
+        prefix = 'skein_endpoint_verdict{backend="default/slow"'
+        return [name.rpartition("/")[2].partition('"')[0] for name, value in site.owner.api.metrics().items()
+                if name.startswith(prefix) and "ramping" in name and value]
 
-    until(lambda: verdicts() == {"warm": "Serving", "cold": "Ramping"}, "only the new server ramps")
+    until(lambda: ramping() == ["cold"], "only the new server ramps")
 
 
 def test_expose_and_explain_name_a_socket_that_cannot_work(site, own):
