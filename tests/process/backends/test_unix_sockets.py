@@ -317,16 +317,16 @@ def test_keep_alive_connections_end_with_their_socket(site, own):
 
 def test_a_link_that_is_turned_back_takes_its_requests_back(site, own):
     def turn_to(name):
-        (site.here / "new").symlink_to(name)
-        os.rename(site.here / "new", site.here / "current")
+        (site.here / "turn").symlink_to(name)
+        os.rename(site.here / "turn", site.here / "turning")
 
-    own(Server(site.here / "blue")), own(Server(site.here / "green"))
-    turn_to("blue")
-    host = site.serve("turned", site.here / "current")
-    turn_to("green")
-    assert site.owner.get(host).text == "green"  # the first connection, most likely before the next inspection
-    turn_to("blue")
-    until(lambda: {site.owner.get(host).text for _ in range(20)} == {"blue"}, "the connection to green is retired")
+    own(Server(site.here / "first")), own(Server(site.here / "second"))
+    turn_to("first")
+    host = site.serve("turned", site.here / "turning")
+    turn_to("second")
+    assert site.owner.get(host).text == "second"  # the first connection, most likely before the next inspection
+    turn_to("first")
+    until(lambda: {site.owner.get(host).text for _ in range(20)} == {"first"}, "the connection to second is retired")
 
 
 def test_a_replaced_socket_starts_slowly(site, own):
