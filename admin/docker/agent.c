@@ -27,8 +27,7 @@ enum {
     REQUEST_MS = 4000,
     ENGINE_SILENCE_MS = 10000, /* a shorter outage of the engine is not reported */
     REFUSAL_MS = 30000,        /* then a router that Skein has refused is offered again */
-    /* After so many writes in a row that the engine did not cause, the agent pauses between them.
-     */
+    /* After so many writes in a row without news of its own, the agent pauses between them. */
     REPAIRS_MAX = 10,
     REPAIR_PAUSE_MS = 5000,
     REPAIRS_END_MS = 15000,
@@ -53,7 +52,7 @@ struct docker_agent {
     bool has_changed;
     bool is_active; /* it has compared every object in this session with a node */
     bool renewal_has_failed, reports_engine;
-    bool has_news;    /* a container or a refusal is new since the last plan */
+    bool has_news;    /* a container, a refusal or the end of a wait is new since the last plan */
     unsigned repairs; /* see REPAIRS_MAX */
     uint64_t repaired_ms, pause_until_ms;
     uint64_t due_ms, maintain_ms, survey_ms, renew_ms, count_ms;
@@ -302,7 +301,7 @@ static void add_definition(struct docker_agent *self, struct definition *definit
 static void decide(struct docker_agent *self, uint64_t now)
 {
     struct translation *translation = &self->translation;
-    self->has_news |= self->engine.has_changed;
+    self->has_news |= self->engine.has_changed || now >= self->due_ms;
     self->has_changed = self->engine.has_changed = false;
     self->due_ms = UINT64_MAX;
     find_refusals(self, now);

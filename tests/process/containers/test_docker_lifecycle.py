@@ -207,6 +207,17 @@ def test_agents_with_one_name_slow_down_and_say_why(fleet):
     await_problem(fleet.node, "AgentConflict", f"{fleet.namespace}/m1")
 
 
+def test_routes_that_linger_and_go_are_no_conflict(fleet):
+    engine, origin = fleet.machine("--linger", "1s"), fleet.origin("web")
+    containers = [engine.run(f"job{number}x", traefik(f"job{number}", f"Host(`j{number}.{fleet.host}`)"), origin.port)
+                  for number in range(12)]
+    until(lambda: len(fleet.objects("routes")) == len(containers), "the routes exist")
+    while containers:
+        engine.remove(containers.pop())
+        until(lambda: len(fleet.objects("routes")) == len(containers), "the route is deleted", 20)
+    assert "another writer" not in fleet.agents[0].log()
+
+
 def test_endpoints_are_renewed_only_while_the_engine_responds(make_fleet, make_cluster):
     fleet = make_fleet(make_cluster(1).start())
     fleet.node.api.put("settings", "default", {"agentTimeout": "4s"})
