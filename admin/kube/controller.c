@@ -385,6 +385,10 @@ void controller_run(const struct options *options, const struct remote *api,
     services_init(&self.services, &options->model, api);
     self.sources = sources_new(options, api, self.model, &self.addresses, &self.services);
     ledger_init(&self.ledger, options->model.managed_by, sources_kind_bit);
+    const char *credential_file = options->token_file != NULL ? options->token_file : options->key;
+    char *credential = credential_file != NULL ? read_text_file(credential_file) : NULL;
+    ledger_set_hash_key(&self.ledger, credential != NULL ? credential : "");
+    mem_free(credential);
     reports_init(&self.reports, api, self.sources, self.model);
     if (options->namespaces.count > 0) {
         self.reports.event_namespace = options->model.own_namespace;

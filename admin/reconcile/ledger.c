@@ -337,6 +337,11 @@ static void set_wanted(struct ledger *ledger, struct entry *entry, const json_t 
     ledger_review(ledger, entry);
 }
 
+void ledger_set_hash_key(struct ledger *ledger, const char *credential)
+{
+    hash_sip128(0, 0, credential, strlen(credential), ledger->hash_key);
+}
+
 static void set_document(struct ledger *ledger, struct entry *entry, const json_t *original)
 {
     json_t *document = json_deep_copy(original);
@@ -349,8 +354,9 @@ static void set_document(struct ledger *ledger, struct entry *entry, const json_
     const char *hidden = entry->kind->secrets; /* nodes never show these fields */
     if (ledger->sharing.agent == NULL && hidden != NULL &&
         digest(spec, hidden) != digest(spec, NULL)) {
-        json_object_set_new(annotations, HASH_ANNOTATION,
-                            json_sprintf("%016" PRIx64, digest(spec, NULL)));
+        uint64_t hash = digest(spec, NULL);
+        hash = hash_sip64(ledger->hash_key[0], ledger->hash_key[1], &hash, sizeof(hash));
+        json_object_set_new(annotations, HASH_ANNOTATION, json_sprintf("%016" PRIx64, hash));
     }
     char *text = json_dumps(document, JSON_COMPACT);
     ASSERT(text != NULL);

@@ -151,6 +151,7 @@ struct ledger {
     const char *owner; /* the value of OWNER_LABEL */
     ledger_kind_bit *kind_bit;
     struct ledger_sharing sharing; /* may be set after ledger_init */
+    uint64_t hash_key[2];          /* see ledger_set_hash_key */
     struct inputs inputs;
     struct entry *entries;
     struct entry *active; /* those that ledger_maintain has to look at */
@@ -176,6 +177,10 @@ struct ledger {
 
 void ledger_init(struct ledger *ledger, const char *owner, ledger_kind_bit *kind_bit);
 void ledger_deinit(struct ledger *ledger);
+
+/* An object with secrets has their hash in an annotation, which viewers can read. A key from this
+ * credential keeps them from testing guesses. Call it before the first ledger_desire. */
+void ledger_set_hash_key(struct ledger *ledger, const char *credential);
 
 bool ledger_manages(const struct ledger *ledger, const struct kind *kind);
 bool entry_is_route(const struct entry *entry);
