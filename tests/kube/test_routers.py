@@ -356,6 +356,8 @@ def test_the_move_from_the_openshift_router_fails_no_request(kube, ns, pods, obj
             objects.expect((shop, {"default": default.hostname, "skein": "skein.test"}),
                            (wiki, {"internal": internal.hostname, "skein-internal": "skein-internal.test"}))
             for item, router, entry in ((wiki, internal, "skein-internal"), (shop, default, "skein")):
+                until(lambda: behind[f"{entry}.test"].get(item["spec"]["host"], "/").status == 200,
+                      "the request of the manual's first step succeeds", 60)
                 followed[item["metadata"]["name"]] = entry
                 wait_for_clients(entry)
                 router.selects = lambda item: False
