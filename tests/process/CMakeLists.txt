@@ -1,7 +1,8 @@
 # Libraries that tests preload into a node: disk_faults makes its disk fail (tests/support/disk.py),
 # and library_faults makes library calls crash (tests/support/crashes.py). nss_fixed resolves names.
 # forbidden_calls tries what confinement forbids (tests/support/confinement.py).
-foreach(name disk_faults forbidden_calls library_faults nss_fixed)
+# heap_report measures the heap for the soak.
+foreach(name disk_faults forbidden_calls heap_report library_faults nss_fixed)
   add_library(${name} MODULE ../support/${name}.c)
   target_link_libraries(${name} PRIVATE skein_flags ${CMAKE_DL_LIBS})
   target_compile_options(${name} PRIVATE -fno-sanitize=all -U_FORTIFY_SOURCE)

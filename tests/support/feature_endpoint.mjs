@@ -1,5 +1,6 @@
 // The application behind the tests of feature combinations, on the HTTP/1 and HTTP/2 servers of Node.js.
-// The argument is JSON: {key, cert, log, servers: [{role, port, http2, tls}]}. With `log`, each request is recorded.
+// The argument is JSON: {key, cert, log, servers: [{role, port, http2, tls, workers, serviceMs}]}. With `log`, each
+// request is recorded. `port` may be the path of a Unix socket.
 import { createHash } from "node:crypto";
 import { appendFileSync } from "node:fs";
 import http from "node:http";
@@ -62,7 +63,19 @@ function respond(role, request, response, body) {
   pages[page](request, response, body, ...parameters);
 }
 
-await Promise.all(servers.map(({ role, port, ...kind }) => new Promise((listening) => {
+// Like a server with a fixed number of workers. The times of `serviceMs` apply in turn, for 20 seconds each.
+function capacity(workers, serviceMs) {
+  if (!workers) return (serve) => serve();
+  const freeAt = Array(workers).fill(0);
+  return (serve) => {
+    const now = performance.now(), next = freeAt.indexOf(Math.min(...freeAt));
+    freeAt[next] = Math.max(freeAt[next], now) + serviceMs[Math.floor(now / 20000) % serviceMs.length];
+    setTimeout(serve, freeAt[next] - now);
+  };
+}
+
+await Promise.all(servers.map(({ role, port, workers, serviceMs, ...kind }) => new Promise((listening) => {
+  const queue = capacity(workers, serviceMs);
   const create = kind.http2 ? http2[kind.tls ? "createSecureServer" : "createServer"]
     : (kind.tls ? https : http).createServer;
   const server = create({ key, cert, maxSessionMemory: 1000 }, (request, response) => {
@@ -71,11 +84,11 @@ await Promise.all(servers.map(({ role, port, ...kind }) => new Promise((listenin
       const body = Buffer.concat(parts);
       const text = [request.url, ...request.rawHeaders, role === "collector" ? body.toString("latin1") : ""];
       if (log) appendFileSync(`${log}/${role}.log`, `${JSON.stringify(text)}\n`);
-      if (!request.aborted) respond(role, request, response, body);
+      queue(() => request.aborted || respond(role, request, response, body));
     });
   });
   server.keepAliveTimeout = 0;
-  server.listen(port, "127.0.0.1", listening);
+  server.listen(typeof port === "string" ? { path: port } : { port, host: "127.0.0.1" }, listening);
 })));
 console.log("ready");
 process.stdin.on("end", () => process.exit()).resume();

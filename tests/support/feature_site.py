@@ -101,14 +101,19 @@ class Client:
 
 
 class FeatureSite(Site):
-    """With `records`, each endpoint and service writes the requests that it gets to ROLE.log in the folder."""
+    """With `records`, each endpoint and service writes the requests that it gets to ROLE.log in the folder.
 
-    def __init__(self, folder, records=False, **options):
+    `more_servers` are further entries for feature_endpoint.mjs, and `more_backends` names their Backends.
+    """
+
+    more_backends = ()
+
+    def __init__(self, folder, records=False, more_servers=(), **options):
         super().__init__(folder, **options)
         self.leaf = x509.issue("*.site.test", x509.issue("ca"))
         self.ports = {name: free_port() for name in (*ENDPOINTS, *SERVICES, "dead")}
         servers = [{"role": "web" if name in ENDPOINTS else name, "port": self.ports[name], **ENDPOINTS.get(name, {})}
-                   for name in (*ENDPOINTS, *SERVICES)]
+                   for name in (*ENDPOINTS, *SERVICES)] + list(more_servers)
         config = {"key": self.leaf.key_pem, "cert": self.leaf.chain, "log": records and str(folder), "servers": servers}
         program = self.enter_context(subprocess.Popen(
             ["node", Path(__file__).with_name("feature_endpoint.mjs"), json.dumps(config)],

@@ -4,19 +4,26 @@ import contextlib
 import ctypes
 import os
 import signal
+import struct
+import tempfile
 import zlib
 from pathlib import Path
 
+from process.combinations.soak_features import FEATURES
 from process.combinations.soak_journal import Journal
-from support import process_logs
-from support.api import address_list, apply
+from support import features, process_logs
+from support.api import address_list, apply, backend
 from support.chaos import is_sanitized
+from support.cluster import BIN
 from support.feature_site import FeatureSite
 from support.link import Link
+from support.ports import free_port
 from support.upgrade import Generations
 from support.wait import SLOW, until
 
 _PR_SET_CHILD_SUBREAPER = 36
+_HEAP_REPORT = struct.Struct("QQ")  # see heap_report.c
+_SERVICE_MS = ([20], [20], [20, 20, 200])  # the third endpoint is ten times slower for a third of the time
 
 
 class _Successor:
@@ -65,10 +72,19 @@ def _file_bytes(folder, pattern):
 class SoakSite(FeatureSite):
     """The `steady` nodes take the writes, and keep one process throughout so that a leak adds up in it."""
 
+    more_backends = ("socket", *["finite"] * 4)
+
     def __init__(self, folder, **options):
-        super().__init__(folder, **options)
+        sockets = tempfile.TemporaryDirectory(dir="/tmp")  # the path of a Unix socket must be short
+        self.socket, self.finite_ports = Path(sockets.name, "web.sock"), [free_port() for _ in _SERVICE_MS]
+        servers = [{"role": "web", "port": port, "workers": 2, "serviceMs": times}
+                   for port, times in zip(self.finite_ports, _SERVICE_MS)]
+        super().__init__(folder, more_servers=[*servers, {"role": "web", "port": str(self.socket)}], **options)
+        self.enter_context(sockets)
         self.steady, self.victims = self.nodes[:2], self.nodes[2:]
-        self.journal, self.ack = Journal(), "all"
+        self.journal, self.ack, self.features = Journal(), "all", []
+        for node in self.nodes:
+            node.dns_port = free_port()
         _adopt_orphans(True)
         self.callback(_adopt_orphans, False)
 
@@ -78,14 +94,44 @@ class SoakSite(FeatureSite):
         self.wait_ready()
         self.is_sanitized = is_sanitized(self.owner)
         self.add_services()
-        self.apply(address_list("loopback", Link.FAR, namespace="services", allowNamespaces=["default"]))
+        self.apply(address_list("loopback", Link.FAR, namespace="services", allowNamespaces=["default"]),
+                   backend("finite", *(f"127.0.0.1:{port}" for port in self.finite_ports)),
+                   backend("socket", f"unix:{self.socket}"))
+        self.features = [feature(self) for feature in FEATURES]
+        self.apply(self.settings(()), *(item for feature in self.features for item in feature.objects()))
         return self
 
+    def settings(self, chosen):
+        item = super().settings(chosen)
+        for feature in self.features:
+            item["spec"] = features.merge(item["spec"], feature.settings)
+        return item
+
     def start_node(self, node, join):
-        node.start(join, ("--listen.http", f"{Link.NEAR}:{node.http_port}",
-                          "--listen.https", f"{Link.NEAR}:{node.https_port}",
-                          "--cluster.ownerJoin", "2s", "--cluster.ownerLoss", "2s", "--cluster.adaptiveWindow", "5s"))
+        env = {"no_proxy": "*"}
+        if node in self.steady:
+            Path(node.folder, "heap").write_bytes(bytes(_HEAP_REPORT.size))
+            env |= {"LD_PRELOAD": f"{BIN}/unit/heap_report.so", "SKEIN_HEAP_FILE": f"{node.folder}/heap"}
+        node.start(join, ("--listen.http", f"{Link.NEAR}:{node.http_port},127.0.0.1:{node.http_port}",
+                          "--listen.https", f"{Link.NEAR}:{node.https_port},127.0.0.1:{node.https_port}",
+                          "--listen.dns", f"127.0.0.1:{node.dns_port}", "--node.socketFolders", str(self.socket.parent),
+                          "--confinement.landlock", "true",
+                          "--cluster.ownerJoin", "2s", "--cluster.ownerLoss", "2s", "--cluster.adaptiveWindow", "5s"),
+                   env)
         node.api.pid = None  # reading metrics must not wait for idle workers
+
+    @staticmethod
+    def heap(node):
+        """The bytes in use on a steady node's heap: the lower of its next two reports."""
+        def read():
+            return _HEAP_REPORT.unpack(Path(node.folder, "heap").read_bytes())
+
+        def next_report():
+            trims = read()[0]
+            until(lambda: read()[0] > trims, f"{node.name} trims its heap", 60)
+            return read()[1]
+
+        return min(next_report(), next_report())
 
     def stop(self):
         """An upgrade that went wrong may have left a process that its Node does not know."""

@@ -48,6 +48,9 @@ BOUNDS = {
 }
 # Caches and the history fill during the first minutes, so only a longer run can show a leak.
 GROWTH_FROM_S, GROWTH_PARTS = 600, 5
+# The traffic rests after each of these parts. The last rest may find this much more on the heap than the one before.
+PARTS, HEAP_ALLOWED = 4, 1.03
+FEATURE_PAUSE_S = 5
 GROWTH_ALLOWED = {"memory": 1.05, "descriptors": 1.25, "threads": 1, "disk": 1.1, "disk without WAL": 1.1}
 
 
@@ -114,6 +117,12 @@ def run_samples(site, _, stop, samples):
                     node.access_log.unlink()  # as a rotation does
 
 
+def run_feature(site, rng, stop, feature):
+    while not stop.wait(rng.uniform(0, 2 * FEATURE_PAUSE_S)):
+        feature.round(rng)
+        site.journal.count(type(feature).__name__)
+
+
 def applies(site, name):
     """A sanitizer replaces the allocator. ASan reports leaks whenever a process exits."""
     return name != "memory" or not site.is_sanitized
@@ -124,7 +133,7 @@ def exceeds(site, name, value):
     return name in BOUNDS and applies(site, name) and value > BOUNDS[name] + tracers
 
 
-def check_growth(site, samples):
+def check_growth(site, samples, show):
     """Growth is steady if the median of each part of the second half is above that of the part before.
 
     The size of a restarted node's write-ahead log (WAL) follows the random time since its last start.
@@ -135,6 +144,8 @@ def check_growth(site, samples):
             values = [value for time, value in series if time >= series[-1][0] - SECONDS / 2]
             size = len(values) // GROWTH_PARTS
             medians = [statistics.median(values[part * size:][:size]) for part in range(GROWTH_PARTS)]
+            if name == "memory" and node in steady:
+                show(f"resident memory of {node} in the second half: {', '.join(f'{one:,.0f}' for one in medians)}")
             if medians == sorted(set(medians)) and medians[-1] > medians[0] * GROWTH_ALLOWED[name]:
                 site.journal.fail("growth", node, f"{name}: {medians}")
 
@@ -155,11 +166,27 @@ def check_rest(site, idle):
               60 / SLOW + 15, pause=0.5)
 
 
+def measure_heaps(site):
+    """Each measurement has the same routes, and an empty cache."""
+    add_routes(site, random.Random(SEED))
+    settings = site.settings(())
+    site.apply({**settings, "spec": {**settings["spec"], "cache": {"sizeBytes": 0}}})
+    until(lambda: not any(node.api.metric("skein_cache_bytes") for node in site.steady), "the caches are empty")
+    return {node.name: site.heap(node) for node in site.steady}
+
+
+def check_heaps(site, heaps):
+    for node, last in heaps[-1].items():
+        if last > heaps[-2][node] * HEAP_ALLOWED:
+            site.journal.fail("growth", node, f"heap after each rest: {[rest[node] for rest in heaps]}")
+
+
 def check_silence(site):
-    """Only a node that was killed, and the endpoint that is dead on purpose, may have opened an incident."""
+    """Only a node that was killed, and the endpoints that are faulty on purpose, may have opened an incident."""
     killed = {("NodeDown", fault.node) for fault in site.journal.faults if fault.kind == "kill"}
     with recorded(site, "incident"):
-        assert_no_incident(site.owner, *killed, ("EndpointUnreachable", f"default/{site.address('dead')}"))
+        assert_no_incident(site.owner, *killed, ("EndpointUnreachable", f"default/{site.address('dead')}"),
+                           *(incident for feature in site.features for incident in feature.incidents))
 
 
 def expect_no_requests(site):
@@ -190,7 +217,7 @@ def check_counts(site, excused):
     periods = {**dict.fromkeys(actions, 2), **{f"host {name}": 2 for name in HOSTS},
                **{f"node {node.name}": 1 for node in site}, **{f"protocol {name}": 1 for name in TCP_CLIENTS},
                "change Route": 1, "change Settings": 10, "change Shard": 10, "kill": 30, "upgrade": 30,
-               "adoption": 30}
+               "adoption": 30, **{type(feature).__name__: 30 for feature in site.features}}
     counts = site.journal.counts
     for name, period in periods.items():
         if counts[name] < (least := max(1, int(SECONDS / period / SLOW))):
@@ -199,13 +226,8 @@ def check_counts(site, excused):
         site.journal.fail("too little", "cluster", f"faults excuse too many failures: {dict(excused)}")
 
 
-def test_five_nodes_under_traffic_and_faults(link, make_site, show):
-    site, rng, stop = make_site(SoakSite, size=NODES, workers=WORKERS), random.Random(SEED), threading.Event()
-    journal, samples = site.journal, collections.defaultdict(list)
-    add_routes(site, rng)
-    idle = {node: site.usage(node) for node in site}
-    site.ack = None  # a write must not wait for a killed node
-    journal.counts.clear()
+def run_traffic(site, link, rng, samples, seconds):
+    stop = threading.Event()
 
     def repeat(task, side, rng):
         with side():
@@ -216,23 +238,41 @@ def test_five_nodes_under_traffic_and_faults(link, make_site, show):
 
     near = [functools.partial(run_changes, pause=0.2), run_faults,
             functools.partial(run_moves, modes=("Adaptive", "Adaptive", "Forward")),
-            functools.partial(run_samples, samples=samples)]
+            functools.partial(run_samples, samples=samples),
+            *(functools.partial(run_feature, feature=feature) for feature in site.features)]
     far = [*[run_visits] * USERS, *[functools.partial(run_visits, kind=IntruderVisit, hosts=PROTECTED)] * INTRUDERS]
     with ThreadPoolExecutor(len(near) + len(far)) as pool:
         runs = [pool.submit(repeat, task, side, random.Random(rng.random()))
                 for tasks, side in ((near, contextlib.nullcontext), (far, link.far)) for task in tasks]
         try:
-            stop.wait(SECONDS)
+            stop.wait(seconds)
         finally:
             stop.set()
     for run in runs:
         run.result()
 
-    check_rest(site, idle)
+
+def test_five_nodes_under_traffic_and_faults(link, make_site, show):
+    site, rng = make_site(SoakSite, size=NODES, workers=WORKERS), random.Random(SEED)
+    journal, samples, heaps = site.journal, collections.defaultdict(list), []
+    add_routes(site, rng)
+    idle = {node: site.usage(node) for node in site}
+    site.ack = None  # a write must not wait for a killed node
+    journal.counts.clear()
+
+    parts = PARTS if SECONDS >= GROWTH_FROM_S and applies(site, "memory") else 1
+    for _ in range(parts):
+        run_traffic(site, link, rng, samples, SECONDS / parts)
+        check_rest(site, idle)
+        if applies(site, "memory"):
+            heaps.append(measure_heaps(site))
+            show(f"heap after {journal.now():.0f} s and a rest: {heaps[-1]}")
+    if parts > 1:
+        check_heaps(site, heaps)
     check_silence(site)
     check_exits(site)
     if SECONDS >= GROWTH_FROM_S:
-        check_growth(site, samples)
+        check_growth(site, samples, show)
     check_counts(site, journal.evaluate()[0])
     excused, failures = journal.evaluate()
     show(f"seed {SEED}, {SECONDS:g} s: {dict(sorted(journal.counts.items()))}")
