@@ -3,6 +3,7 @@
  */
 #include "node/proxy/api/proxy.h"
 
+#include "node/base/fd_message.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
@@ -325,15 +326,6 @@ static void proxy_discard(struct proxy *proxy)
     mem_free(proxy);
 }
 
-static void close_all(const int *fds, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (fds[i] >= 0) {
-            (void)close(fds[i]); /* listened for nobody yet */
-        }
-    }
-}
-
 int proxy_serve(struct proxy *proxy, struct err_info *err)
 {
     ASSERT(!proxy->running);
@@ -437,7 +429,7 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
                              err);
     }
     if (rc != RC_OK) {
-        close_all(fds, fd_count);
+        fds_close(fds, fd_count);
         goto out;
     }
     proxy->https_port =

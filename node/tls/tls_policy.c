@@ -19,7 +19,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
-enum { LIST_MAX = 4096, GROUPS_MAX = 32 };
+enum { LIST_MAX = 4096 };
 
 /* Mozilla's server side TLS 5.7, in the order of preference. DHE has left Intermediate. */
 #define CIPHERS_INTERMEDIATE                                                                       \

@@ -28,7 +28,6 @@ enum {
     REPORT_MS = 10,      /* between two reports, unless a claim changed */
     COUNTERS_MS = 1000,  /* counters alone */
     NICE = -11,          /* where real-time priority is not allowed */
-    STOP_REPEATS = 2,    /* of what is said at the end */
     POLL_MS = 5,         /* for which a response of the node proves that it runs */
     WAKES_MAX = 64,      /* of one turn */
 };

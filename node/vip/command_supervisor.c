@@ -103,8 +103,8 @@ static void require_address(struct supervisor *self)
 }
 
 /*
- * The system call filter of the systemd unit forbids capset. A user other than root loses all
- * capabilities at exec anyway, once the ambient set is empty.
+ * A unit's system call filter may forbid capset, as that of 0.5 does. A user other than root loses
+ * all capabilities at exec anyway, once the ambient set is empty.
  */
 static bool drop_privileges(void)
 {

@@ -3,6 +3,7 @@
  */
 #include "node/waf/server.h"
 
+#include "node/base/fd_message.h"
 #include "node/base/kernel_file.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
@@ -28,37 +29,13 @@ enum {
     DATA_BYTES_MAX = 512 << 20,
 };
 
-/* One byte with room for one descriptor. */
-struct fd_message {
-    struct msghdr header;
-    struct iovec data;
-    char byte;
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
-};
-
-static struct cmsghdr *fd_message_init(struct fd_message *message)
-{
-    *message = (struct fd_message){.data = {&message->byte, 1}};
-    message->header = (struct msghdr){.msg_iov = &message->data,
-                                      .msg_iovlen = 1,
-                                      .msg_control = message->control,
-                                      .msg_controllen = sizeof(message->control)};
-    return (struct cmsghdr *)(void *)message->control;
-}
-
 int waf_loader_fork(int loader_fd)
 {
     int pair[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
         return -1;
     }
-    struct fd_message message;
-    struct cmsghdr *control = fd_message_init(&message);
-    control->cmsg_len = CMSG_LEN(sizeof(int));
-    control->cmsg_level = SOL_SOCKET;
-    control->cmsg_type = SCM_RIGHTS;
-    memcpy(CMSG_DATA(control), &pair[1], sizeof(int));
-    bool sent = sendmsg(loader_fd, &message.header, MSG_DONTWAIT | MSG_NOSIGNAL) == 1;
+    bool sent = fd_message_send(loader_fd, "", 1, &pair[1], 1, MSG_DONTWAIT) == 1;
     close(pair[1]);
     if (!sent) {
         close(pair[0]);
@@ -68,12 +45,9 @@ int waf_loader_fork(int loader_fd)
 
 static int receive_socket(void)
 {
-    struct fd_message message;
-    struct cmsghdr *control = fd_message_init(&message);
+    char byte;
     int fd = -1;
-    if (recvmsg(WAF_LOADER_FD, &message.header, 0) == 1 && control->cmsg_type == SCM_RIGHTS) {
-        memcpy(&fd, CMSG_DATA(control), sizeof(fd));
-    }
+    (void)fd_message_receive(WAF_LOADER_FD, &byte, 1, &fd, 1, 0);
     return fd;
 }
 

@@ -3,6 +3,7 @@
  */
 #include "admin/cli/commands/setup.h"
 
+#include "node/base/fd_message.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/config/peers.h"
@@ -37,15 +38,6 @@ static int open_port(struct addr addr, int type, int port)
     return fd;
 }
 
-static void close_ports(const int *fds, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (fds[i] >= 0) {
-            (void)close(fds[i]);
-        }
-    }
-}
-
 /* All ports stay open until the end, which also finds two options with the same port. */
 static int check_ports(struct node_setup *setup)
 {
@@ -76,7 +68,7 @@ static int check_ports(struct node_setup *setup)
                             error == EADDRINUSE ? "; ss -tulpn shows the program" : "");
         }
     }
-    close_ports(fds, ARRAY_LEN(fds));
+    fds_close(fds, ARRAY_LEN(fds));
     return code;
 }
 
@@ -131,7 +123,7 @@ int setup_check_machine(struct node_setup *setup)
             "warning: --advertise: %s is no address of this machine, so it works only behind NAT",
             cli->args.advertise);
     }
-    close_ports(&fd, 1);
+    fds_close(&fd, 1);
     int code = setup->resumes ? CLI_OK : check_ports(setup);
     if (code == CLI_OK && cli->args.virtual_address != NULL) {
         code = check_virtual_address(setup);
@@ -221,12 +213,12 @@ static void probe_peers(const struct node_setup *setup, struct peer_findings *fi
     if (check.peer_count == 0) {
         print_finding(findings, true, "the only peer is this node; give the address of a member");
     }
-    const int fds[] = {
+    int fds[] = {
         open_port(setup->bind, SOCK_STREAM, join_port_number(JOIN_TCP_GOSSIP, &setup->bind)),
         open_port(setup->bind, SOCK_STREAM, join_port_number(JOIN_TCP_FORWARD, &setup->bind)),
     };
     join_check_run(&check);
-    close_ports(fds, ARRAY_LEN(fds));
+    fds_close(fds, ARRAY_LEN(fds));
 }
 
 struct addr setup_first_peer(const struct node_setup *setup)

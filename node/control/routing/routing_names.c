@@ -134,11 +134,6 @@ size_t node_offered_addresses(const struct endpoint_node *node,
 
 /* ---- watching ---- */
 
-struct name_owner {
-    struct routing *routing;
-    struct endpoint_node *node;
-};
-
 static void log_name(struct routing *routing, struct endpoint_node *node)
 {
     struct resolver_view view;
