@@ -97,11 +97,11 @@ const struct command commands[] = {
      "Replace the endpoints of a Backend once the new ones are healthy.",
      OPTION_NAMESPACE | OPTION_CHECK_PATH | OPTION_SUCCESSES | OPTION_TIMEOUT |
          OPTION_DRAIN_TIMEOUT | OPTION_WEIGHT | OPTION_ZONE | OPTION_FORCE | OPTION_DRY_RUN |
-         OPTION_ACK_TIMEOUT,
+         OPTION_ACK_TIMEOUT | OPTION_GUARD,
      2, ARGS_WORDS_MAX, cmd_deploy,
      "Probes the addresses from the nodes, replaces the endpoints in one write, and waits for the "
-     "old ones to drain. The exit status is 1 if the addresses were not deployed, and 4 if they "
-     "were but the old endpoints may still be in use."},
+     "old ones to drain. The exit status is 1 if the addresses were not deployed or failed their "
+     "guard, and 4 if they were deployed but the old endpoints may still be in use."},
     {"register", HELP_TRAFFIC, "BACKEND ADDRESS",
      "Keep an endpoint in a Backend while the command runs.",
      OPTION_NAMESPACE | OPTION_CHECK_PATH | OPTION_DRAIN_TIMEOUT | OPTION_WEIGHT | OPTION_ZONE |

@@ -187,6 +187,7 @@ static int write_list(struct deployment *deployment, bool is_dry_run)
     char *timeout = mem_printf("%llums", (unsigned long long)cli->args.ack_timeout_ms);
     struct buf path = cli_path("/v1/apply?checkVersions=true");
     cli_put_parameter(&path, "strict", (cli->args.given & OPTION_FORCE) == 0 ? "true" : NULL);
+    cli_put_guard_query(cli, &path);
     if (is_dry_run) {
         cli_put_parameter(&path, "dryRun", "true");
     } else {
@@ -347,6 +348,7 @@ static int deploy(struct deployment *deployment)
     }
     if (code == CLI_OK) {
         print_changes(deployment, is_dry_run);
+        code = cli_follow_guard(cli, deployment->response);
     }
     return code == CLI_OK && !is_dry_run ? finish(deployment) : code;
 }

@@ -89,6 +89,21 @@ def test_no_request_fails_with_good_and_bad_versions(nodes, app, show):
     assert load.failures == [] and {request[0] for request in sick.requests + flaky.requests} == {"GET"}
 
 
+def test_a_guard_undoes_a_version_that_only_real_requests_find_broken(nodes, app):
+    old, good, bad = app("old"), app("good"), app("bad", status=lambda path: 500 if path == "/order" else 200)
+    serve(nodes, "guarded", old.address)
+    result = nodes[0].ctl("deploy", "guarded", bad.address, "--guard", "soon")
+    assert result.returncode != 0 and "guard" in result.stderr and bad.count == 0, result.stderr
+    with HttpsLoad(nodes, "guarded.test", 0.05).running() as load:
+        until(lambda: len(load.served) > 100, "the guard can compare")
+        result = nodes[0].ctl("deploy", "guarded", bad.address, *QUICK, "--guard", "1m", timeout=90)
+        assert result.returncode == 1 and "RolledBack" in result.stderr, result.stderr
+    until(lambda: addresses(nodes[0], "guarded") == {old.address}, "the old version is back")
+    result = nodes[0].ctl("deploy", "guarded", good.address, *QUICK, "--guard", "5s")
+    assert result.returncode == 0 and re.search("^guard .*old ones are idle", result.stdout, re.M | re.S), result
+    assert addresses(nodes[0], "guarded") == {good.address}
+
+
 def test_names_and_start_down_serve_immediately(nodes, app, request):
     port = free_port()
     server = NameServer("127.0.0.9", port)
