@@ -7,6 +7,7 @@
 #include "node/base/paths.h"
 #include "proto/codec/json_path.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -87,7 +88,12 @@ const char *context_namespace(const struct cli *cli)
 void context_print_server_hint(struct cli *cli)
 {
     const char *server = named_server(&cli->args, cli->context);
-    if (server == NULL) {
+    if (server == NULL && access(PATHS_ADMIN_SOCKET, W_OK) != 0 && errno == EACCES) {
+        fputs("  Repeat the command with sudo: this machine's node accepts root and members of the "
+              "group skein.\n"
+              "  To use another node, select it with --server URL or SKEIN_SERVER.\n",
+              cli->err);
+    } else if (server == NULL) {
         fputs("  Select a node with --server URL or SKEIN_SERVER, or start one with skeind --dev.\n"
               "  The system node accepts root and members of the group skein.\n",
               cli->err);

@@ -16,6 +16,7 @@ static const struct {
     {"logs", "skeinctl tail shows the requests of a route"},
     {"replace", "use skeinctl apply"},
     {"rollout", "use skeinctl history and skeinctl rollback"},
+    {"status", "skeinctl problems shows what is wrong, and skeinctl cluster shows the nodes"},
     {"uncordon", "use skeinctl undrain"},
     {"whoami", "a token's role and namespace are in an admin's skeinctl token list"},
     {"--all", "name the objects, which get KIND -o name lists; -A reads all namespaces"},

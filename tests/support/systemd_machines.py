@@ -32,12 +32,12 @@ def write(path, text, mode=0o644):
     path.chmod(mode)
 
 
-def build_package(folder, build="1", skeind=f"{BIN}/skeind"):
+def build_package(folder, build="1", skeind=f"{BIN}/skeind", version="1.0"):
     """The programs under test with the real unit and maintainer scripts. Builds differ, but have one version.
 
     A machine with the file /etc/refuse-skein fails to install it."""
     root = folder / f"package-{build}"
-    write(root / "DEBIAN/control", "Package: skein\nVersion: 0.4.0\nArchitecture: all\n"
+    write(root / "DEBIAN/control", f"Package: skein\nVersion: {version}\nArchitecture: all\n"
                                    "Maintainer: Test <unset@example.org>\nDescription: Skein\n")
     write(root / "DEBIAN/preinst", "#!/bin/sh\n[ ! -e /etc/refuse-skein ]\n", 0o755)
     for name in ("postinst", "prerm", "postrm"):
@@ -46,7 +46,7 @@ def build_package(folder, build="1", skeind=f"{BIN}/skeind"):
     write(root / "usr/lib/sysusers.d/skein.conf", Path(TOP, "deploy/systemd/skein.sysusers.conf").read_text())
     (root / "usr/bin").mkdir()
     shell(f"cd {root}/usr/bin; strip -o skeind {skeind}; strip -o skeinctl {BIN}/skeinctl; echo {build} >>skeind")
-    package = folder / f"skein_0.4.0+{build}.deb"
+    package = folder / f"skein_{version}+{build}.deb"
     subprocess.run(["dpkg-deb", "-Znone", "--root-owner-group", "--build", root, package], check=True,
                    capture_output=True)
     return package

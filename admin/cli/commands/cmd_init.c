@@ -319,9 +319,10 @@ static int find_earlier_run(struct node_setup *setup)
     code = code != CLI_OK ? code : format_settings(setup, key_path);
     bool has_same_settings =
         code == CLI_OK && text.len > 0 && strcmp(text.data, setup->settings.data) == 0;
-    setup->resumes =
-        has_same_settings && key_file_load(key_path, &ring, NULL) == RC_OK &&
-        (cli->args.key_file == NULL || memcmp(ring.keys[0], setup->ring.keys[0], KEY_BYTES) == 0);
+    bool has_key = key_file_load(key_path, &ring, NULL) == RC_OK;
+    bool has_other_key = has_key && cli->args.key_file != NULL &&
+                         memcmp(ring.keys[0], setup->ring.keys[0], KEY_BYTES) != 0;
+    setup->resumes = has_same_settings && has_key && !has_other_key;
     key_ring_wipe(&ring);
     buf_deinit(&text);
     if (code != CLI_OK || setup->resumes) {
@@ -330,8 +331,17 @@ static int find_earlier_run(struct node_setup *setup)
     (void)cli_fail(cli, 0,
                    "this machine is already set up: %s differs from what this command would "
                    "write, and is never overwritten",
-                   has_same_settings ? key_path : settings_path);
-    if (!has_same_settings) {
+                   has_same_settings || has_other_key ? key_path : settings_path);
+    if (has_other_key) {
+        fputs("If this node should belong to the cluster of the given key instead, set its key and "
+              "data aside:\n"
+              "  sudo systemctl stop skeind\n"
+              "  sudo mv -T /etc/skein /etc/skein.old && "
+              "sudo mv -T /var/lib/skein /var/lib/skein.old\n"
+              "Then repeat this command. If the cluster's key was rotated, the node needs no new "
+              "set-up.\n",
+              cli->err);
+    } else if (!has_same_settings) {
         fprintf(cli->err,
                 "To change the node, edit that file and run\n"
                 "  sudo systemctl kill --kill-who=main -s USR2 skeind\n"

@@ -200,6 +200,7 @@ def test_kubectl_habits(node):
         ("get ep habit -n habits", 1, "BACKEND/ADDRESS"),
         ("get route habit.test -n habits", 1, "skeinctl explain URL"),
         ("explain route.spec", 0, "skeinctl schema"),
+        ("status", 2, "skeinctl problems"),
         ("rollout undo", 2, "skeinctl rollback"),
         ("get routes -w", 2, "skeinctl watch"),
         ("delete routes --all", 2, "name the objects"),

@@ -139,6 +139,23 @@ def test_a_failed_upgrade_is_reported_and_the_old_process_keeps_serving(network,
     assert f"from process {old} to process {r1.sh(main_pid).strip()}." in shown and "Warning" not in shown, shown
 
 
+def test_a_node_that_is_out_of_reach_or_stopped_names_the_next_step(network, tmp_path):
+    r1, = network.boot(1)
+    r1.put(build_package(tmp_path))
+    r1.put(build_package(tmp_path, "2", version="0.5.0"))
+    r1.sh("dpkg -i skein_*+1.deb && skeinctl init --start")
+    assert "with sudo" in r1.attempt("setpriv --reuid 42 --regid 42 --clear-groups skeinctl cluster").stdout
+    assert "systemctl start skeind" in r1.sh("systemctl stop skeind && dpkg -r skein && dpkg -i skein_*+1.deb")
+
+    key, init = r1.sh("skeinctl keygen"), "skeinctl init --start --key-file - --timeout 1s"
+    shown = r1.attempt(init, key).stdout
+    r1.sh("\n".join(re.findall("^  sudo .*", shown, re.M)))
+    assert "already set up" in shown and "already set up" not in r1.attempt(init, key).stdout
+    assert key.strip() in r1.sh("cat /etc/skein/cluster.key") and r1.sh("ls /var/lib/skein.old")
+
+    assert re.search(r"cannot start until .*\n\d+:confinement:\nThe", r1.sh("dpkg -i skein_*+2.deb"))
+
+
 @pytest.mark.scale
 def test_start_checks_first_and_can_be_repeated(network, tmp_path):
     r1, r2, r3 = network.boot(1, 2, 3)
