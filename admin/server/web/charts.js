@@ -140,7 +140,9 @@ function chartOptions(min, max, changes, incidents, yAxis) {
 
 /** @type {(points: Point[], series: Series) => object} */
 function dataset(points, series) {
-  const data = points.map((point) => ({ x: Date.parse(point.time), y: series.value(point) }));
+  // Nodes lose their figures when they restart, so the time before the first request is unknown, not idle.
+  const first = points.findIndex((point) => point.requests > 0);
+  const data = points.map((point, i) => ({ x: Date.parse(point.time), y: i < first ? null : series.value(point) }));
   const isGap = (/** @type {number} */ i) => !data[i] || data[i].y === null;
   return {
     label: series.label, data, borderColor: color(series.color), backgroundColor: color(series.color), borderWidth: 1.5,

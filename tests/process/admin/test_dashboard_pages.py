@@ -71,6 +71,7 @@ def test_an_event_stream_does_not_flatten_the_latency_chart(cluster, page, origi
         "GET", "/v1/traffic/history?route=default/events").json()["points"]), "the stream is counted")
     page.open(f"{cluster[0].url}/#open=default/events")
     page.wait_text("#traffic", "last hour")
+    assert page.run("Chart.getChart('chart-rate').data.datasets[0].data[0].y") is None, "no node ran an hour ago"
     assert peak(page, "latency") > 0 and page.run("Chart.getChart('chart-latency').scales.y.max") <= 1000
 
 
