@@ -10,7 +10,7 @@
 
 /* The value of OWNER_LABEL on the objects of `skeinctl docker`. */
 #define DOCKER_OWNER "skeinctl-docker"
-/* With a number from 1, on a Backend of that agent: "CODE SUBJECT MESSAGE". */
+/* With a number from 1, on its Backend or on the controller's Route: "CODE SUBJECT MESSAGE". */
 #define PROBLEM_ANNOTATION "problem.skein.dev/"
 
 /* A label with the name of the import. An import without a name sets it as an annotation. */

@@ -1,4 +1,4 @@
-/* Problems that the agents for Docker and Podman report. */
+/* Problems that the agents for Docker and Podman, and the Kubernetes controller, report. */
 X(ContainerClosed, ContainerClosed, WARNING, PROBLEM_IS_EVIDENT,
   "A route of a container is closed, or the container gets no requests.",
   "Correct the label that the message names, or the options of `skeinctl docker`.")
@@ -14,3 +14,6 @@ X(EngineUnreachable, EngineUnreachable, WARNING, PROBLEM_IS_EVIDENT,
 X(AgentConflict, AgentConflict, WARNING, PROBLEM_IS_EVIDENT,
   "Another writer keeps changing the objects of an agent for containers.",
   "Give each `skeinctl docker` its own `--machine` name.")
+X(SourceDenied, SourceDenied, WARNING, PROBLEM_IS_EVIDENT,
+  "The Kubernetes controller denies the requests of an object that it cannot translate safely.",
+  "Read the cause in the object's Events with `kubectl describe`, and correct it.")

@@ -7,6 +7,7 @@ import pytest
 import lab
 from gateways import open_site
 from objects import encoded, ingress, make, service
+from support.problems import await_no_problem, await_problem
 from support.wait import until
 
 FOLDER = "/.well-known/acme-challenge"
@@ -86,9 +87,11 @@ def test_a_named_config_map_must_exist(site):
         web = site.apply(ingress(site.ns, "web", "web.test", "p0"))
         site.expect({"web.test/": 403})
         wait_event(site, web, "Invalid", "--configmap")
+        await_problem(site.tier[0], "SourceDenied", f"{site.ns}/Ingress/web", severity="Warning")
         site.apply(make("ConfigMap", site.other, "settings", data={"block-user-agents": "~bot"}))
         site.expect({"web.test/": "p0"})
         site.expect({"web.test/": 403}, **{"User-Agent": "a bot"})
+        await_no_problem(site.tier[0], "SourceDenied")
     finally:
         named.stop()
         site.tier.controller.start().wait_synced()

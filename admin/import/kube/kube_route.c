@@ -6,6 +6,7 @@
 
 #include "node/base/mem.h"
 #include "proto/header_names.h"
+#include "proto/problem_code.h"
 #include "proto/route_access.h"
 #include "proto/validate/checks.h"
 #include "proto/validate/validate.h"
@@ -135,8 +136,9 @@ static void replace_forwarded(const struct source *source, json_t *spec)
     }
 }
 
-static bool emit(struct source *source, const json_t *at, json_t *host, json_t *spec,
-                 json_t *labels)
+/* Returns the document, or NULL if it is invalid. */
+static json_t *emit(struct source *source, const json_t *at, json_t *host, json_t *spec,
+                    json_t *labels)
 {
     struct kube *kube = source->kube;
     const char *namespace_ = kube_home(source, host);
@@ -163,7 +165,7 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
         replace_forwarded(source, value_at(route, "spec"));
     }
     if (!kube_emit(source, at, route)) {
-        return false;
+        return NULL;
     }
     if (kube->live && !text_is(namespace_, text_or(text_at(host, "namespace"), namespace_))) {
         put(value_at(route, "metadata.annotations"), KUBE_GUEST_ANNOTATION, json_string("true"));
@@ -187,7 +189,7 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
     if (value_at(spec, "tls") != NULL) {
         kube_set(host, is_relayed(spec) ? "passesTls" : "endsTls", json_true());
     }
-    return true;
+    return route;
 }
 
 static json_t *denial(const struct source *source, const json_t *host, const json_t *spec)
@@ -236,26 +238,35 @@ static void emit_denial(struct source *source, const json_t *at, json_t *host, c
     json_t *deny = denial(source, host, spec);
     kube_copy(deny, spec, "path pathType pathForm match priority");
     const char *name = text_or(text_at(spec, "host"), "its host");
-    bool emitted = emit(source, at, host, deny, labels);
+    json_t *emitted = emit(source, at, host, deny, labels);
     if (source->kube->live) {
+        if (emitted != NULL) {
+            put(value_at(emitted, "metadata.annotations"), PROBLEM_ANNOTATION "1",
+                json_sprintf(
+                    "%s %s/%.150s the controller denies its requests; the Events of %s have "
+                    "the cause",
+                    problem_definition(PROBLEM_SourceDenied)->name, source->kind, source->name,
+                    source->id));
+        }
         if (value_at(kube_tenant(source, host), "hasRoute") == NULL &&
             value_at(source->fact, "tables") == NULL) {
             emit_placeholder(source, host, spec);
         }
         return; /* an invalid path matches nothing, and the rest of the host keeps working */
     }
-    if (emitted && is_relayed(deny)) {
+    if (emitted != NULL && is_relayed(deny)) {
         kube_report(source, KUBE_ERROR, at, "connections for %s are closed", name);
         return;
     }
-    if (emitted) {
+    if (emitted != NULL) {
         kube_report(source, KUBE_ERROR, at, "requests for %s, path %s, are denied with 403", name,
                     text_or(text_at(spec, "path"), "/"));
         return;
     }
     deny = denial(source, host, spec);
     kube_set(deny, "priority", json_integer(KUBE_PRIORITY_MAX));
-    if (emit(source, at, host, deny, labels) || emit(source, at, host, deny, NULL)) {
+    if (emit(source, at, host, deny, labels) != NULL ||
+        emit(source, at, host, deny, NULL) != NULL) {
         kube_report(source, KUBE_ERROR, at, "all requests for %s are denied with 403", name);
     }
 }
@@ -328,7 +339,7 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
         kube_report(&scope, KUBE_BLOCK, at, "its address lists cannot see the client: %s", unknown);
     }
     bool denied = scope.blocked || is_host_blocked ||
-                  !emit(&scope, at, host, effective, kube_route_labels(source));
+                  emit(&scope, at, host, effective, kube_route_labels(source)) == NULL;
     if (!denied) {
         kube_set(kube_status_fact(source), "served", json_true());
         kube_set(tenant, "stays", value_at(spec, "respond") == NULL ? json_true() : NULL);

@@ -49,7 +49,7 @@
     X(probes)                                                                                      \
     X(agents)                                                                                      \
     X(confinement)                                                                                 \
-    X(container_problems)                                                                          \
+    X(reported_problems)                                                                           \
     X(problems) /* collects the findings after the ticks of the rows above */                      \
     X(incidents)                                                                                   \
     X(writes) /* responds to writers once the rows above have applied their writes */              \
