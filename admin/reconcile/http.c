@@ -10,6 +10,8 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -135,6 +137,14 @@ static void set_credentials(struct transfer *transfer, const struct remote *remo
     mem_free(current);
 }
 
+/* A request to a machine that has lost its power fails as soon as a connect to it would. */
+static int limit_retransmissions(void *arg UNUSED, curl_socket_t fd, curlsocktype type UNUSED)
+{
+    const unsigned timeout_ms = CONNECT_MS;
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof(timeout_ms));
+    return CURL_SOCKOPT_OK;
+}
+
 void transfer_start(struct transfer *transfer, const struct remote *remote, const char *method,
                     const char *body, uint64_t timeout_ms, const char *path_format, ...)
 {
@@ -176,6 +186,7 @@ void transfer_start(struct transfer *transfer, const struct remote *remote, cons
     curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)CONNECT_MS);
+    curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, limit_retransmissions);
     curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)timeout_ms);
     curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(easy, CURLOPT_WRITEDATA, &transfer->body);

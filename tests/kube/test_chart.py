@@ -483,8 +483,20 @@ def test_further_class_has_its_own_service(helm):
     assert "--configmap=nginx/settings" in text and "--default-ssl-certificate=edge/fallback" in text
 
 
+@pytest.mark.parametrize("admin", [7980, 7992])
+def test_the_controller_can_leave_a_dead_node_through_another_port(helm, admin):
+    text = helm("template", "skein", CHART, VALUES, f"--set=ports.admin={admin}")
+    made = {(item["kind"], item["metadata"]["name"]): item for item in yaml.safe_load_all(text) if item}
+    ports = made["Service", "skein-admin"]["spec"]["ports"]
+    args = made["Deployment", "skein-controller"]["spec"]["template"]["spec"]["containers"][0]["args"]
+    servers = [int(arg.rpartition(":")[2]) for arg in args if arg.startswith("--server=")]
+    assert servers == [port["port"] for port in ports] and servers[0] == admin and len(set(servers)) == len(servers) > 3
+    assert {port["targetPort"] for port in ports} == {"admin"}
+
+
 @pytest.mark.parametrize("value, message", [
     ("image.repository=", "image.repository is required"), ("node.replica=2", "replica"),
+    ("image.repository=registry:5000/skein:0.6.0", "put that into image.tag"),
     ("ports.admin=443", "appears twice"), ("existingSecrets.adminServer=own", "or neither"),
     (f"{INTERNAL},ports.admin=8080", "port number appears twice"),
     ("service.extraUdpPorts={7948}", "between each other"), ("http3=true,service.extraUdpPorts={443}", "HTTP/3"),

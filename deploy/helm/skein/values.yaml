@@ -40,7 +40,8 @@ ports:
 http3: false
 
 # Cluster-wide objects of skein.dev, which need the CRDs. `kubectl explain settings.spec` describes the fields.
-# The spec of Settings, for example {trustedProxies: [10.0.0.0/24]}.
+# The spec of Settings, for example {trustedProxies: [10.0.0.0/24]}. This sends incidents to a chat tool:
+#   alerts: {webhooks: [{name: chat, url: {secretKeyRef: {namespace: skein, name: chat, key: url}}}]}
 settings: {}
 # The next three map names to specs. For example {gold: {routeSelector: plan=gold, nodeSelector: group=gold}}.
 # A Shard also takes routerName, addresses (up to 16), canonicalHostname and defaultCertificate.

@@ -4,6 +4,14 @@
 {{- ternary $name (print "skein-" $name) (hasPrefix "skein" $name) | trunc 45 | trimSuffix "-" -}}
 {{- end }}
 
+{{/*
+Further ports of the admin Service, with spaces between them. A client stays with one node for each port, even with a
+node whose machine has died, until Kubernetes notices that. Each spare port gives the controller another choice.
+*/}}
+{{- define "skein.spareAdminPorts" -}}
+{{ without (list "7991" "7992" "7993" "7994") (toString .Values.ports.admin) | join " " }}
+{{- end }}
+
 {{- define "skein.adminHost" -}}
 {{ include "skein.name" . }}-admin.{{ .Release.Namespace }}.svc
 {{- end }}
@@ -136,6 +144,9 @@ hostnetwork-v2
 
 {{- define "skein.image" -}}
 {{- $help := "image.repository is required: build deploy/container/Containerfile and push it to your registry" -}}
+{{- if regexMatch ":[^/]*$" (trimSuffix "@sha256" .Values.image.repository) }}
+{{- fail "image.repository has a tag or digest: put that into image.tag" }}
+{{- end -}}
 image: {{ print (required $help .Values.image.repository) ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}

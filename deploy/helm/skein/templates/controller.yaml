@@ -22,6 +22,9 @@ spec:
           command: [skein-kube]
           args:
             - --server=https://{{ include "skein.adminHost" . }}:{{ .Values.ports.admin }}
+            {{- range splitList " " (include "skein.spareAdminPorts" .) }}
+            - --server=https://{{ include "skein.adminHost" $ }}:{{ . }}
+            {{- end }}
             - --ca=/run/secrets/admin/ca.crt
             - --cert=/run/secrets/admin/tls.crt
             - --key=/run/secrets/admin/tls.key

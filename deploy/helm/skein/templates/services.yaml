@@ -25,7 +25,11 @@ spec:
   sessionAffinity: ClientIP
   selector: {{- include "skein.selector" $node | nindent 4 }}
   ports:
-    - {name: admin, port: {{ .Values.ports.admin }}, targetPort: {{ ternary .Values.ports.admin "admin" (eq .Values.strategy "HostNetwork") }}}
+    {{- $target := ternary .Values.ports.admin "admin" (eq .Values.strategy "HostNetwork") }}
+    - {name: admin, port: {{ .Values.ports.admin }}, targetPort: {{ $target }}}
+    {{- range splitList " " (include "skein.spareAdminPorts" .) }}
+    - {name: spare-{{ . }}, port: {{ . }}, targetPort: {{ $target }}}
+    {{- end }}
 {{- if eq .Values.strategy "LoadBalancer" }}
 {{- $tcp := list (dict "name" "http" "port" 80 "targetPort" "http") (dict "name" "https" "port" 443 "targetPort" "https") }}
 {{- range concat .Values.service.extraPorts (keys (.Values.tcp | default dict) | sortAlpha) }}
