@@ -55,8 +55,9 @@ struct backend_symptoms {
     struct symptom first[LISTED_MAX];
     size_t count;
     size_t severe_count;
-    bool has_server; /* some address takes requests, and does not fail them */
-    bool is_hashed;  /* with either of these two, a client can choose its endpoint */
+    bool has_server;          /* some address takes requests, and does not fail them */
+    bool has_resolved_server; /* one of those is not merely held while its name fails */
+    bool is_hashed;           /* with either of these two, a client can choose its endpoint */
     bool is_sticky;
     bool is_unsettled;
     size_t routes_read;
@@ -210,7 +211,9 @@ static void examine_endpoint(const struct sick_endpoints *sick, const struct end
         if (verdict.reason >= VERDICT_AVOIDED || verdict.symptom != SYMPTOM_NONE) {
             diagnose(sick, verdict, all, &symptom);
         }
-        all->has_server |= verdict.reason <= VERDICT_AVOIDED && verdict.symptom <= SYMPTOM_SLOW;
+        bool serves = verdict.reason <= VERDICT_AVOIDED && verdict.symptom <= SYMPTOM_SLOW;
+        all->has_server |= serves;
+        all->has_resolved_server |= serves && !node->name_failing;
         if (symptom.code != PROBLEM_NONE &&
             (worst.code == PROBLEM_NONE || symptom.code < worst.code)) {
             worst = symptom;
@@ -271,6 +274,15 @@ static bool is_fault_of_node(const struct sick_endpoints *sick, const struct sym
            (sick->own_faults & FITNESS_ENDPOINTS) != 0;
 }
 
+static const char *describe_rest(const struct backend_symptoms *all)
+{
+    if (all->has_resolved_server) {
+        return "other endpoints that work";
+    }
+    return all->has_server ? "only the last known addresses, which may no longer work"
+                           : "no working endpoint";
+}
+
 static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
                            const struct backend_symptoms *all, struct findings *findings)
 {
@@ -293,7 +305,7 @@ static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
             .is_covered = is_summed || is_fault_of_node(sick, symptom),
         };
         findings_add(findings, &finding, "%s; Backend %s has %s", describe(sick, symptom, text),
-                     name, all->has_server ? "other endpoints that work" : "no working endpoint");
+                     name, describe_rest(all));
         (void)json_object_set_new(addresses, endpoint_addr_format(&symptom->addr, address),
                                   json_true());
     }
