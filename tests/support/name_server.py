@@ -18,13 +18,13 @@ def encode(name: str) -> bytes:
     return b"".join(bytes([len(label)]) + label.encode() for label in name.split(".") if label) + b"\0"
 
 
-def record(kind: int, data: bytes, owner: str = "") -> bytes:
-    """The default owner is the name in the question. The TTL is one second."""
-    return (encode(owner) if owner else b"\xc0\x0c") + struct.pack(">HHIH", kind, 1, 1, len(data)) + data
+def record(kind: int, data: bytes, owner: str = "", ttl: int = 1) -> bytes:
+    """The default owner is the name in the question."""
+    return (encode(owner) if owner else b"\xc0\x0c") + struct.pack(">HHIH", kind, 1, ttl, len(data)) + data
 
 
-def address(text: str, owner: str = "") -> bytes:
-    return record(AAAA if ":" in text else A, ipaddress.ip_address(text).packed, owner)
+def address(text: str, owner: str = "", ttl: int = 1) -> bytes:
+    return record(AAAA if ":" in text else A, ipaddress.ip_address(text).packed, owner, ttl)
 
 
 def service(target: str, port: int) -> bytes:

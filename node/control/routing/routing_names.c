@@ -22,10 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum {
-    RESOLVE_INTERVAL_MS = 30000,
-    LOG_BURST = 20, /* lines a second about names */
-};
+enum { LOG_BURST = 20 }; /* lines a second about names */
 
 /* ---- one endpoint ---- */
 
@@ -199,8 +196,8 @@ void names_sync(struct routing *routing, struct pool *pool)
     }
     const Skein__BackendSpec *spec = pool_spec(pool);
     uint64_t interval_ms =
-        duration_ms(spec != NULL ? spec->resolve_interval : NULL, RESOLVE_INTERVAL_MS);
-    uint64_t hold_ms = duration_ms(spec != NULL ? spec->resolve_hold : NULL, UINT64_MAX);
+        duration_ms(spec != NULL ? spec->resolve_interval : NULL, RESOLVER_DEFAULT_INTERVAL);
+    uint64_t hold_ms = duration_ms(spec != NULL ? spec->resolve_hold : NULL, RESOLVER_DEFAULT_HOLD);
     char *servers = egress_nameservers(pool);
     struct endpoint_node *node;
     DL_FOREACH (pool->nodes, node) {

@@ -32,6 +32,11 @@ enum {
     DISPUTES_MAX = 3,
     TTL_MIN_MS = 1000,
     TTL_MIN_MS_PER_NAME = 5, /* short TTLs cause at most 200 lookups per second */
+    INTERVAL_MS = 30000,
+    /* Docker responds immediately for a container that runs. It forwards the name of a stopped one,
+     * perhaps to a server that never responds. The second timeout follows a failed connect. */
+    CONTAINER_TIMEOUT_MS = 1000,
+    CONTAINER_PROMPTED_TIMEOUT_MS = 300,
 };
 
 /* Starts the key of an SRV name. No host name contains a space. */
@@ -79,6 +84,8 @@ struct resolver_name {
     uint32_t failures;
     bool is_partial; /* the last look-up succeeded, except for the held family */
     bool is_denied;
+    bool is_container;              /* the origin is the name of a Docker container */
+    bool is_server_closed;          /* as in the last dns_answer */
     bool is_held[DNS_FAMILIES];     /* the last look-up did not confirm these addresses */
     uint64_t good_ms[DNS_FAMILIES]; /* when they were found */
     uint64_t look_up_ms;            /* the next regular one */
@@ -159,13 +166,36 @@ static size_t count_of(const struct resolver_name *name, size_t family)
     return family == 0 ? name->count - name->ipv6_count : name->ipv6_count;
 }
 
+static uint64_t least_ttl_ms(const struct resolver *resolver)
+{
+    return MAX((uint64_t)TTL_MIN_MS, (uint64_t)resolver_names(resolver) * TTL_MIN_MS_PER_NAME);
+}
+
+static uint64_t watch_interval_ms(const struct resolver_watch *watch)
+{
+    if (watch->interval_ms != RESOLVER_DEFAULT_INTERVAL) {
+        return watch->interval_ms;
+    }
+    uint64_t least_ms = least_ttl_ms(watch->name->resolver);
+    return watch->name->is_container && least_ms < INTERVAL_MS ? least_ms : INTERVAL_MS;
+}
+
+/* With live-restore, containers outlast their engine, and none can take an address meanwhile. */
+static uint64_t watch_hold_ms(const struct resolver_watch *watch)
+{
+    if (watch->hold_ms != RESOLVER_DEFAULT_HOLD) {
+        return watch->hold_ms;
+    }
+    return watch->name->is_container && !watch->name->is_server_closed ? 0 : UINT64_MAX;
+}
+
 /* When the watch loses the held addresses of a family; UINT64_MAX: never, or it has lost them. */
 static uint64_t expiry_of(const struct resolver_watch *watch, size_t family)
 {
     uint64_t good_ms = watch->name->good_ms[family];
     bool is_pending = watch->name->is_held[family] && !watch->expired[family];
-    return is_pending && watch->hold_ms < UINT64_MAX - good_ms ? good_ms + watch->hold_ms
-                                                               : UINT64_MAX;
+    uint64_t hold_ms = watch_hold_ms(watch);
+    return is_pending && hold_ms < UINT64_MAX - good_ms ? good_ms + hold_ms : UINT64_MAX;
 }
 
 /* Whether the name has addresses of the family whose hold has not run out for every watch. */
@@ -204,7 +234,7 @@ static uint64_t shortest_interval(const struct resolver_name *name)
     uint64_t interval_ms = UINT64_MAX;
     struct resolver_watch *watch;
     DL_FOREACH (name->watches, watch) {
-        interval_ms = MIN(interval_ms, watch->interval_ms);
+        interval_ms = MIN(interval_ms, watch_interval_ms(watch));
     }
     return interval_ms;
 }
@@ -334,14 +364,15 @@ static void look_up(struct resolver_name *name, bool is_extra)
     name->is_confirmed = false;
     if (source == NAME_SOURCE_HOSTS || source == NAME_SOURCE_NSS) {
         name->ttl_ms = 0;
+        name->is_container = false;
         MEM_FREE(name->origin);
     }
     /* If the source is unknown, getaddrinfo supplies the addresses. It hides partial failures, so
      * it waits for the outcome of DNS if the addresses in use may have come from there. */
     bool has_origin = name->origin != NULL && (is_in_use(name, 0) || is_in_use(name, 1));
-    name->job_awaits_dns = source == NAME_SOURCE_DNS || has_origin;
+    name->job_awaits_dns = source == NAME_SOURCE_DNS || has_origin || name->is_container;
     if (name->query == NULL && (source == NAME_SOURCE_DNS || source == NAME_SOURCE_UNKNOWN)) {
-        const struct dns_question question = {
+        struct dns_question question = {
             .name = name->host + (is_srv(name) ? strlen(srv_prefix) : 0),
             .search = name->servers != NULL ? &no_search : &resolver->sources.search,
             .servers = name->servers,
@@ -353,6 +384,12 @@ static void look_up(struct resolver_name *name, bool is_extra)
             .done = on_answer,
             .arg = name,
         };
+        if (name->is_container) { /* no namesake in a search domain may replace it */
+            question.name = name->origin;
+            question.timeout_ms = time_mono_ms() < name->pace.prompted_ms + PACE_WINDOW_MS
+                                      ? CONTAINER_PROMPTED_TIMEOUT_MS
+                                      : CONTAINER_TIMEOUT_MS;
+        }
         name->query = dns_query_start(&resolver->dns, &question);
     }
     if (!name->job_awaits_dns) {
@@ -597,11 +634,13 @@ static void on_done(void *arg, struct resolver_job *job)
 static void take_ttl(struct resolver_name *name, uint32_t ttl_s)
 {
     uint64_t now = time_mono_ms();
-    uint64_t least_ms =
-        MAX((uint64_t)TTL_MIN_MS, (uint64_t)resolver_names(name->resolver) * TTL_MIN_MS_PER_NAME);
-    name->ttl_ms = MAX((uint64_t)ttl_s * 1000, least_ms);
+    name->ttl_ms = MAX((uint64_t)ttl_s * 1000, least_ttl_ms(name->resolver));
     if (name->job == NULL) {
-        name->look_up_ms = MIN(name->look_up_ms, now + name->ttl_ms);
+        uint64_t wait_ms = name->ttl_ms;
+        if (name->is_container) { /* getaddrinfo has finished before that was known */
+            wait_ms = MIN(wait_ms, shortest_interval(name));
+        }
+        name->look_up_ms = MIN(name->look_up_ms, now + wait_ms);
         plan(name, now);
         arm(name->resolver);
     }
@@ -618,11 +657,16 @@ static void on_answer(void *arg, struct dns_answer *answer)
         answer->error = "the name has left its search domain";
         answer->has_origin_failed = true;
     }
-    if (answer->error == NULL || (answer->outcomes[0] != DNS_FAILED && !name->is_extra)) {
+    bool is_container_gone = name->is_container && answer->error != NULL;
+    name->is_server_closed = answer->is_server_closed;
+    if (answer->error == NULL ||
+        (answer->outcomes[0] != DNS_FAILED && !name->is_extra && !is_container_gone)) {
         mem_free(name->origin);
         name->origin = answer->error == NULL ? mem_strdup(answer->origin) : NULL;
     }
     if (answer->error == NULL) {
+        name->is_container =
+            !is_only_in_dns(name) && dns_records_are_of_container(&answer->records);
         take_ttl(name, answer->records.ttl_s);
     }
     if (!name->job_awaits_dns) {
@@ -636,7 +680,7 @@ static void on_answer(void *arg, struct dns_answer *answer)
     }
     /* Another NSS module may have the name. But when the origin fails, getaddrinfo could replace
      * its addresses with those of another search domain. */
-    if (!is_only_in_dns(name) && !answer->has_origin_failed &&
+    if (!is_only_in_dns(name) && !answer->has_origin_failed && !is_container_gone &&
         (answer->error != NULL || name->source != NAME_SOURCE_DNS)) {
         name->is_confirmed = name->count > 0 && count_shared(name, answer->records.addrs,
                                                              answer->records.count) == name->count;
@@ -644,7 +688,7 @@ static void on_answer(void *arg, struct dns_answer *answer)
         return;
     }
     if (answer->error != NULL) {
-        job->rc = err_set(&job->err, RC_IO, "%s", answer->error);
+        job->rc = err_set(&job->err, is_container_gone ? RC_NOT_FOUND : RC_IO, "%s", answer->error);
     } else if (is_srv(name)) {
         take_records(name, &answer->records);
     } else {
@@ -791,7 +835,7 @@ void resolver_watch_times(struct resolver_watch *watch, uint64_t interval_ms, ui
     watch->interval_ms = interval_ms;
     watch->hold_ms = hold_ms;
     update_targets(watch);
-    uint64_t due = now + interval_ms;
+    uint64_t due = now + watch_interval_ms(watch);
     /* Without a need no plan: it costs O(watches), and very many may be opened at once. */
     if (name->error != NULL || name->look_up_ms > due || name->watches->next == NULL) {
         name->look_up_ms = MIN(name->look_up_ms, due);

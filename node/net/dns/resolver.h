@@ -32,6 +32,14 @@ enum {
     RESOLVER_RETRY_MS = 1000,
 };
 
+/*
+ * As interval_ms and hold_ms, these mean 30 s and for ever, except for the name of a Docker
+ * container. Docker gives a stopped container's address to the next one that starts, so that name
+ * is looked up every second, and its addresses are held only while the engine does not run.
+ */
+#define RESOLVER_DEFAULT_INTERVAL UINT64_MAX
+#define RESOLVER_DEFAULT_HOLD     (UINT64_MAX - 1)
+
 struct resolver;
 struct resolver_watch;
 

@@ -82,6 +82,7 @@ static void on_response(void *arg, int status, int timeouts, unsigned char *byte
         /* c-ares 1.18 has this one status for SERVFAIL, REFUSED, NOTIMP and a failure of TCP. */
         fail_lookup(lookup, "the name server failed or refused to answer");
     } else {
+        query->answer.is_server_closed = status == ARES_ECONNREFUSED;
         fail_lookup(lookup, ares_strerror(status));
     }
     if (reply->outcome == DNS_NO_NAME && (reply->has_alias || lookup->aliases > 0)) {
@@ -279,7 +280,8 @@ static void open_channel(struct dns_query *query)
 {
     static uv_once_t once = UV_ONCE_INIT;
     uv_once(&once, init_library);
-    struct ares_options options = {.timeout = TIMEOUT_MS,
+    int timeout_ms = query->question.timeout_ms;
+    struct ares_options options = {.timeout = timeout_ms != 0 ? timeout_ms : TIMEOUT_MS,
                                    .tries = TRIES,
                                    .sock_state_cb = on_socket_state,
                                    .sock_state_cb_data = query};

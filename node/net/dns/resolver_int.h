@@ -110,6 +110,9 @@ void name_sources_read(struct name_sources *sources, FILE *hosts, FILE *nsswitch
 enum name_source name_sources_find(const struct name_sources *sources, const char *host);
 void name_sources_deinit(struct name_sources *sources);
 
+/* Whether Docker's embedded name server has supplied these addresses itself, for a container. */
+bool dns_records_are_of_container(const struct dns_records *records);
+
 /*
  * DNS queries with c-ares on a libuv loop. Private to the resolver. Thread: the loop's.
  */
@@ -136,6 +139,7 @@ struct dns_answer {
     enum dns_outcome outcomes[DNS_FAMILIES];
     const char *origin; /* the absolute name that has the records */
     bool has_origin_failed;
+    bool is_server_closed; /* no server listens at the name server's address */
     struct dns_records records;
 };
 
@@ -149,7 +153,8 @@ struct dns_question {
     uint64_t tenant;
     bool is_srv;
     bool is_retry;
-    int family; /* of the addresses, or AF_UNSPEC */
+    int timeout_ms; /* of the first attempt; 0: the default */
+    int family;     /* of the addresses, or AF_UNSPEC */
     /* Called from the loop after the query has ended. The answer is valid during the call. */
     void (*done)(void *arg, struct dns_answer *answer);
     void *arg;

@@ -14,11 +14,13 @@
 #include <ctype.h>
 #include <ifaddrs.h>
 #include <resolv.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 enum { REFRESH_MS = 1000, WORDS_BYTES_MAX = 64 * 1024, WORD_BYTES = 260 };
+enum { DOCKER_SERVER = 0x7f00000b /* 127.0.0.11 */, DOCKER_TTL_S = 600 };
 
 /* Returns the words of the lines that start with prefix, each between single spaces. */
 static char *read_words(FILE *file, const char *prefix, bool *is_partial)
@@ -132,6 +134,39 @@ void name_sources_deinit(struct name_sources *sources)
 {
     mem_free(sources->hosts);
     dns_search_deinit(&sources->search);
+}
+
+static bool is_on_link(const struct addr *addr)
+{
+    struct ifaddrs *list = NULL;
+    if (getifaddrs(&list) != 0) {
+        return false;
+    }
+    bool is_v4 = addr->sa.sa_family == AF_INET;
+    size_t start =
+        is_v4 ? offsetof(struct sockaddr_in, sin_addr) : offsetof(struct sockaddr_in6, sin6_addr);
+    size_t end = start + (is_v4 ? sizeof(struct in_addr) : sizeof(struct in6_addr));
+    bool found = false;
+    for (const struct ifaddrs *at = list; at != NULL && !found; at = at->ifa_next) {
+        const uint8_t *own = (const uint8_t *)at->ifa_addr;
+        const uint8_t *mask = (const uint8_t *)at->ifa_netmask;
+        found = own != NULL && mask != NULL && at->ifa_addr->sa_family == addr->sa.sa_family;
+        for (size_t i = start; i < end && found; i++) {
+            found = ((own[i] ^ ((const uint8_t *)addr)[i]) & mask[i]) == 0;
+        }
+    }
+    freeifaddrs(list);
+    return found;
+}
+
+/* The server also forwards other names, and marks neither kind of answer. But its own records have
+ * a fixed TTL, and it only reveals containers that share a network with the client. */
+bool dns_records_are_of_container(const struct dns_records *records)
+{
+    struct addr servers[RESOLVER_SYSTEM_SERVERS_MAX];
+    return records->ttl_s == DOCKER_TTL_S && records->addrs != NULL &&
+           resolver_system_servers(servers) == 1 && servers[0].sa.sa_family == AF_INET &&
+           servers[0].in4.sin_addr.s_addr == htonl(DOCKER_SERVER) && is_on_link(records->addrs);
 }
 
 size_t resolver_system_servers(struct addr ret_servers[RESOLVER_SYSTEM_SERVERS_MAX])

@@ -2157,7 +2157,7 @@ spec:
                       requestsPerConnection: {"description": "Requests after which a connection is closed. Default: no limit. Range: 1 to 4,294,967,295.", "type": "integer", "minimum": 1, "maximum": 4294967295}
                   panicPercent: {"description": "If a smaller share of endpoints is healthy, the others take what those cannot carry. 0 turns this off. Default: 50. Range: 0 to 100.", "type": "integer", "minimum": 0, "maximum": 100}
                   resolveInterval:
-                    description: "The longest time between lookups of a DNS name. Default: 30s. Range: 1s to 1d."
+                    description: "The longest time between lookups of a DNS name. Default: 30s, or 1s for a Docker container. Range: 1s to 1d."
                     type: "string"
                     maxLength: 100
                     x-kubernetes-validations:
@@ -2166,7 +2166,7 @@ spec:
                     - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1000ms') && duration(self) <= duration('86400000ms')"
                       message: "expected 1s to 1d"
                   resolveHold:
-                    description: "How long the last addresses are used while lookups fail. Default: no limit. Range: 0s to 30d."
+                    description: "How long the last addresses are used while lookups fail. Default: no limit, or 0s for a Docker container. Range: 0s to 30d."
                     type: "string"
                     maxLength: 100
                     x-kubernetes-validations:
