@@ -70,6 +70,7 @@ struct container *container_new(const json_t *inspected)
     self->service = compose_label(labels, COMPOSE_LABEL "service", self->name);
     self->native = json_string_value(json_object_get(labels, NATIVE_LABEL));
     self->is_ready = runs && !label_is_among(text_at(self->state, "health"), "starting unhealthy");
+    self->is_unhealthy = runs && text_at_is(self->state, "health", "unhealthy");
     struct err_info err;
     if (wall_parse(text_at(self->state, "created"), &self->created_ms, &err) != RC_OK) {
         self->created_ms = 0;

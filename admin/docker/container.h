@@ -82,6 +82,7 @@ struct container {
     struct container_labels labels;
     uint64_t created_ms;
     bool is_ready;               /* it runs, and passes its health check if it has one */
+    bool is_unhealthy;           /* its health check has failed */
     bool is_unreadable;          /* the engine lists it, but cannot inspect it */
     uint64_t stopping_until_ms;  /* it has received its stop signal; 0: it has not */
     json_t *project_middlewares; /* the set of those that it has ever found in its own project */

@@ -366,6 +366,10 @@ void translation_run(struct translation *translation)
         if (at->is_unreadable) {
             container_report(at, CONTAINER_CLOSED, "engine",
                              "the container cannot be inspected, so it gets no requests");
+        } else if (at->is_unhealthy && at->stopping_until_ms == 0) {
+            container_report(at, CONTAINER_CLOSED, "HEALTHCHECK",
+                             "the container is unhealthy, so it gets no requests; docker inspect "
+                             "shows the output of the check");
         }
     }
     for (struct container *at = translation->containers; at != NULL; at = at->hh.next) {

@@ -67,6 +67,9 @@ def test_requests_wait_while_the_only_container_is_recreated(fleet):
         new["State"]["Health"]["Status"] = "healthy"
         engine.event(new, "health_status: healthy")
         assert waiting.result().text == "new\n"
+    new["State"]["Health"]["Status"] = "unhealthy"
+    engine.event(new, "health_status: unhealthy")
+    await_problem(fleet.node, "ContainerClosed", f"{fleet.namespace}/m1/web-1", "is unhealthy")
 
 
 def test_the_newest_container_wins_and_the_agents_do_not_fight(fleet):
