@@ -95,7 +95,7 @@ static int read_variable(const char *name, struct buf *out, struct err_info *err
 {
     const char *value = getenv(name);
     if (value == NULL) {
-        return err_set(err, RC_NOT_FOUND, "is not set");
+        return err_set(err, RC_NOT_FOUND, "is not set (for docker exec, pass it with -e)");
     }
     (void)buf_puts(out, value);
     return RC_OK;

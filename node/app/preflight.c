@@ -46,14 +46,20 @@ static int advise(const struct preflight *check, int code, const char *remedy, c
     return code;
 }
 
+/* The same for a remedy that concerns the permissions of "this user". */
+static int advise_user(const struct preflight *check, int code, const char *remedy,
+                       const char *setting)
+{
+    char text[128];
+    (void)snprintf(text, sizeof(text), "%s (uid %u)", remedy, (unsigned)geteuid());
+    return advise(check, code, text, setting);
+}
+
 static const char *remedy_for(int error)
 {
     switch (error) {
     case ENOENT:
         return "create its parent folder";
-    case EACCES:
-    case EPERM:
-        return "give this user write access";
     case EROFS:
         return "make it writable (ReadWritePaths= under systemd)";
     case EISDIR:
@@ -73,6 +79,9 @@ static int fail(const struct preflight *check, int code, const char *setting, co
                 int error)
 {
     (void)err_set(check->err, RC_IO, "%s: cannot use %.260s: %s", setting, value, strerror(error));
+    if (error == EACCES || error == EPERM) {
+        return advise_user(check, code, "give this user write access", setting);
+    }
     return advise(check, code, remedy_for(error), setting);
 }
 
@@ -132,17 +141,22 @@ static int check_keys(struct preflight *check)
     int rc = keyring_load(&home, &ring, &beside, check->err);
     if (rc != RC_OK && !(settings->check_only && dev_would_replace_key(settings))) {
         (void)err_prefix(check->err, rc, "cluster.keyFile");
+        if (rc == RC_IO) {
+            return advise_user(check, NODE_EXIT_KEY,
+                               "make the file and its folders readable for this user",
+                               "cluster.keyFile");
+        }
         const char *remedy = rc == RC_NOT_FOUND ? "run skeind --dev for a local trial, create the "
                                                   "file with skeinctl init or skeinctl join"
-                             : rc == RC_IO      ? "give this user read access"
                                                 : "correct the file";
         return advise(check, NODE_EXIT_KEY, remedy, "cluster.keyFile");
     }
     key_ring_wipe(&ring);
     rc = check->resolved->admin_tls ? admin_tls_check(settings, check->err) : RC_OK;
-    return rc == RC_OK ? NODE_EXIT_OK
-                       : advise(check, NODE_EXIT_KEY, "provide PEM files that this user can read",
-                                "admin.tls.certificate, --admin.tls.key or --admin.tls.clientCa");
+    return rc == RC_OK
+               ? NODE_EXIT_OK
+               : advise_user(check, NODE_EXIT_KEY, "provide PEM files that this user can read",
+                             "admin.tls.certificate, --admin.tls.key or --admin.tls.clientCa");
 }
 
 static int check_data_folder(struct preflight *check)
@@ -158,8 +172,8 @@ static int check_data_folder(struct preflight *check)
                          dir);
         return rc == RC_UNSUPPORTED
                    ? NODE_EXIT_DISK
-                   : advise(check, NODE_EXIT_DISK, "make it a folder that this user owns",
-                            "node.dataDir");
+                   : advise_user(check, NODE_EXIT_DISK, "make it a folder that this user owns",
+                                 "node.dataDir");
     }
     return NODE_EXIT_OK;
 }

@@ -252,10 +252,13 @@ static void explain_wait(const struct node *node, const struct catchup_result *r
     if (missing != NULL || !is_empty) {
         return;
     }
+    bool is_overdue = time_mono_ms() >= node->startup.deadline_ms;
     if (!may_bootstrap(node)) {
         (void)buf_printf(out, "; only %s may start a new cluster",
                          node->control.settings->cluster_bootstrap_node);
-    } else if (time_mono_ms() >= node->startup.deadline_ms) {
+    } else if (is_overdue && count == 0 && result->verdict == CATCHUP_WAIT_PEER) {
+        (void)buf_puts(out, "; all peers respond, but one of them is still waiting; see its log");
+    } else if (is_overdue) {
         (void)buf_puts(out,
                        "; start a node that has the configuration, or restore a backup; only for a "
                        "new cluster without routes, set cluster.forceBootstrap on one node");

@@ -31,9 +31,15 @@ static char *canonical_id(const struct call *call)
 static int missing(const char *id, struct err_info *err)
 {
     const char *name = strchr(id, '/') + 1; /* the id has a namespace */
+    const char *hint = "";
+    if (strchr(name, '/') == NULL) {
+        hint = "; an Endpoint's name is BACKEND/ADDRESS";
+    } else if (endpoint_address_is_ip(strchr(name, '/') + 1)) {
+        hint = "; an address behind a DNS name cannot be drained alone: stop its server, or remove "
+               "it from DNS";
+    }
     return err_set(err, RC_NOT_FOUND, "there is no Endpoint \"%s\" in namespace %.*s%s", name,
-                   (int)(name - 1 - id), id,
-                   strchr(name, '/') == NULL ? "; an Endpoint's name is BACKEND/ADDRESS" : "");
+                   (int)(name - 1 - id), id, hint);
 }
 
 /* A second drain keeps the reason of the first, unless it gives one. */

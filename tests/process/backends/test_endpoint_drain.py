@@ -92,7 +92,8 @@ def test_rights_and_refusals(shared, unique, pair):
     post(node, "drain", unique, a, headers=token("editor", "other"), expect=403)
     post(node, "drain", unique, a, headers=token("viewer", unique), expect=403)
     post(node, "drain", unique, a, headers=token("editor", unique))
-    assert f"in namespace {unique}" in post(node, "drain", unique, "127.0.0.1:1", expect=404).text
+    missing = post(node, "drain", unique, "127.0.0.1:1", expect=404).text
+    assert f"in namespace {unique}" in missing and "behind a DNS name" in missing
     post(node, "undrain", unique, "127.0.0.1:1", expect=404)
     post(node, "drain", unique, b, {"force": "yes"}, expect=400)
     post(node, "undrain", unique, b)

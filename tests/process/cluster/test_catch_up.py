@@ -267,8 +267,9 @@ def test_abbreviated_join_address(make_cluster: Any, address: str) -> None:
 def test_a_waiting_node_gives_safe_advice_and_warns_of_writes(make_cluster):
     absent, first, second = make_cluster(3, workers=1)
     first.start([absent.gossip_address], ("--node.joinWait", "300ms"))
-    second.start([first.gossip_address])
+    second.start([first.gossip_address], ("--node.joinWait", "300ms"))
     until(lambda: "first sync completed" in first.log(), "the empty nodes have synced")
+    until(lambda: "still waiting" in second.api.call("GET", "/readyz").text, "a node whose peers respond only waits")
     until(lambda: "restore a backup" in first.api.call("GET", "/readyz").text, "it gives advice")
     assert "in sync with the cluster" not in first.log()
     response = until(lambda: second.api.apply(route("early", "early.test", "web"), ack=None),

@@ -42,6 +42,10 @@ def test_unusable_setting(node, flags, code):
     assert_refused(node, words, code, words[-1])
 
 
+def test_advice_on_permissions_names_the_uid(node):
+    assert_refused(node, ["--node.dataDir", node.key], 74, f"(uid {os.geteuid()})")
+
+
 def test_port_of_another_program(node):
     with socket.create_server(("127.0.0.1", node.http_port)):
         assert_refused(node, [], 69, str(node.http_port))
