@@ -2,12 +2,13 @@
 name: skein
 
 x-common: &common
-  image: localhost/skein
+  image: ${SKEIN_IMAGE:-localhost/skein}
   pull_policy: never
   network_mode: host
   read_only: true
   cap_drop: [ALL]
   restart: unless-stopped
+  logging: {driver: json-file, options: {max-size: 10m, max-file: "5"}}
 
 services:
   node:

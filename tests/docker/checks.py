@@ -13,7 +13,8 @@ NODES = ("r1", "r2", "r3")
 PAGE = image.TOP / "docs/start/containers.md"
 BLOCKS = {section.partition("\n")[0]: "".join(re.findall(r"```sh\n(.*?)```", section, re.S))
           for section in PAGE.read_text().split("\n## ") if "```sh" in section}
-assert list(BLOCKS) == ["Build the image", "Start the cluster", "Route to a container", "Upgrade", "Stop"]
+assert list(BLOCKS) == ["Build the image", "Start the cluster", "Route to a container", "Open the dashboard",
+                        "Upgrade", "Stop"]
 
 
 def sh(script):
@@ -101,7 +102,24 @@ def published_ports_serve():
                                     f"127.0.0.1 844{number} {url} 2>&1")
 
 
+def dashboard_needs_a_token():
+    sh(BLOCKS["Open the dashboard"])
+    for number in "123":
+        curl = f"curl -ks -o /dev/null -w '%{{http_code}}' https://127.0.0.1:798{number}"
+        assert sh(f"{curl}/ -L") == "200" and sh(f"{curl}/v1/routes") == "401"
+        assert sh(f'{curl}/v1/routes -H "Authorization: Bearer $(cat me.token)"') == "200"
+
+
+def deployment_loses_no_request():
+    with subprocess.Popen("docker compose up -d --force-recreate app".split(), stderr=subprocess.DEVNULL) as deployment:
+        while deployment.poll() is None:
+            assert sh("curl -sS --cacert ca.pem https://app.localhost:8441/") == "hello\n"
+    assert deployment.returncode == 0
+    wait_served()
+
+
 def route_follows_the_service():
+    ctl("r1", "patch backend app -p 'spec: {waitForEndpoint: null}' --wait")
     old = address("app")
     sh("docker compose rm --stop --force app")
     start_stranger(old)
@@ -201,6 +219,7 @@ def image_runs_the_waf():
     assert sh("docker stop waf; docker wait waf") == "waf\n0\n"
 
 
-IN_ORDER = (cluster_forms, published_ports_serve, route_follows_the_service, health_follows_readiness,
+IN_ORDER = (cluster_forms, published_ports_serve, dashboard_needs_a_token, deployment_loses_no_request,
+            route_follows_the_service, health_follows_readiness,
             absent_node_catches_up, node_restarts, stop_finishes_requests, upgrade_replaces_each_node,
             down_and_up_keep_the_data, down_with_volumes_leaves_nothing, image_runs_the_waf)

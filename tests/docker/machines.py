@@ -197,7 +197,7 @@ def check_restarts(one: Machine, two: Machine) -> None:
     with load("both agents restart", skein=(FRONT, 80)):
         together(lambda: one.sh("docker compose restart agent"), lambda: two.sh("docker compose restart agent"))
     with load("a node restarts", skein=(FRONT, 80)):
-        one.sh("docker compose up --wait --force-recreate node")
+        one.sh(BLOCKS["Upgrade"])
     with load("an engine restarts, with its node and its agent", skein=(FRONT, 80)):
         two.daemon.terminate()
         two.daemon.wait(90)
