@@ -19,7 +19,7 @@ enum {
     PEERS_BAD_DIVISOR = 20,
 };
 
-enum measure { BY_TIMEOUTS, BY_ERRORS, BY_5_S, BY_1_S, BY_250_MS, MEASURES };
+enum measure { BY_TIMEOUTS, BY_ERRORS, BY_ABANDONS, BY_5_S, BY_1_S, BY_250_MS, MEASURES };
 
 /* The first one that applies gives the symptom. Without further responses, all but a hang end
  * before they make an incident. */
@@ -30,8 +30,8 @@ static const struct {
     unsigned good_ms, bad_ms;
 } measures[MEASURES] = {
     [BY_TIMEOUTS] = {SYMPTOM_HANGS, 2, 75, 0, 0}, [BY_ERRORS] = {SYMPTOM_FAILS, 6, 20, 0, 0},
-    [BY_5_S] = {SYMPTOM_SLOW, 6, 20, 1000, 5000}, [BY_1_S] = {SYMPTOM_SLOW, 6, 20, 250, 1000},
-    [BY_250_MS] = {SYMPTOM_SLOW, 6, 20, 50, 250},
+    [BY_ABANDONS] = {SYMPTOM_HANGS, 6, 75, 0, 0}, [BY_5_S] = {SYMPTOM_SLOW, 6, 20, 1000, 5000},
+    [BY_1_S] = {SYMPTOM_SLOW, 6, 20, 250, 1000},  [BY_250_MS] = {SYMPTOM_SLOW, 6, 20, 50, 250},
 };
 
 static const double decay = 31.0 / 32; /* in each tick */
@@ -108,6 +108,7 @@ static void count_responses(struct compared_endpoint *endpoint, const struct pro
                             uint64_t count, uint64_t errors)
 {
     bool has_timeout = flow_failure_cause(&flow->failure) == FLOW_CAUSE_TIMEOUT;
+    uint64_t unfinished = MIN(flow->counts.values[FLOW_CLASS] + errors, count);
     endpoint->count += count;
     if (errors != 0) {
         endpoint->status = flow->failure.status;
@@ -117,6 +118,9 @@ static void count_responses(struct compared_endpoint *endpoint, const struct pro
         if (measures[at].symptom == SYMPTOM_SLOW) {
             runs->good += count_within(&flow->counts, measures[at].good_ms);
             runs->bad += count - count_within(&flow->counts, measures[at].bad_ms);
+        } else if (at == BY_ABANDONS) {
+            runs->good += count - unfinished;
+            runs->bad += flow->abandoned + (has_timeout ? errors : 0);
         } else {
             runs->good += count - errors;
             runs->bad += at == BY_ERRORS || has_timeout ? errors : 0;
@@ -167,20 +171,21 @@ void outliers_note_avoided(struct compared_backend **table, const char *backend,
 
 static void end_tick(struct compared_endpoint *endpoint)
 {
-    uint64_t count = endpoint->count;
-    endpoint->idle_ticks = count != 0 ? 0 : endpoint->idle_ticks + 1;
+    endpoint->idle_ticks = endpoint->count != 0 ? 0 : endpoint->idle_ticks + 1;
     endpoint->avoided_ticks -= MIN(endpoint->avoided_ticks, 1U);
-    endpoint->count = 0;
     endpoint->found = MEASURES;
     for (enum measure at = 0; at < MEASURES; at++) {
         struct response_runs *runs = &endpoint->runs[at];
         runs->recent_bad = runs->recent_bad * decay + (double)runs->bad;
+        /* A client that leaves early shows neither that the endpoint hangs nor that it works. */
+        uint64_t count = at == BY_ABANDONS ? runs->good + runs->bad : endpoint->count;
         if (count != 0) {
             runs->good_run = runs->good * 4 >= count * 3 ? runs->good_run + count : 0;
             runs->bad_run = runs->bad * 4 >= count * 3 ? runs->bad_run + count : 0;
         }
         runs->good = runs->bad = 0;
     }
+    endpoint->count = 0;
 }
 
 static void age_endpoints(struct compared_backend *backend)
@@ -199,6 +204,15 @@ static void age_endpoints(struct compared_backend *backend)
     }
 }
 
+/* Clients also leave long polls, so a short run of those counts only if the balancer agrees. An
+ * endpoint that it avoids gets too few requests for a long one. */
+static bool has_bad_run(const struct compared_endpoint *endpoint, enum measure measure)
+{
+    bool is_like_timeouts = measure == BY_ABANDONS && endpoint->avoided_ticks != 0;
+    return endpoint->runs[measure].bad_run >=
+           measures[is_like_timeouts ? BY_TIMEOUTS : measure].bad_run_min;
+}
+
 /* Returns whether the measure finds an outlier. */
 static bool compare_by(struct compared_backend *backend, enum measure measure)
 {
@@ -214,8 +228,7 @@ static bool compare_by(struct compared_backend *backend, enum measure measure)
     bool has_outlier = false;
     for (struct compared_endpoint *at = backend->endpoints; at != NULL; at = at->hh.next) {
         if (at->found == MEASURES && at->idle_ticks < measures[measure].fresh_ticks &&
-            at->runs[measure].bad_run >= measures[measure].bad_run_min && good != 0 &&
-            good * 2 + 1 >= fresh) {
+            has_bad_run(at, measure) && good != 0 && good * 2 + 1 >= fresh) {
             at->found = measure;
             has_outlier = true;
         }
@@ -277,7 +290,7 @@ struct outlier outliers_find(const struct compared_backend *table, const char *b
         outlier.symptom = measures[measure].symptom;
         outlier.slow_ms = measures[measure].bad_ms;
     }
-    if (outlier.symptom == SYMPTOM_SLOW) {
+    if (outlier.symptom == SYMPTOM_SLOW || measure == BY_ABANDONS) {
         outlier.clients = recent_clients_within(&found->slow_clients, found->tick, CLIENT_TICKS);
     }
     double own = endpoint->runs[measure].recent_bad;

@@ -138,10 +138,13 @@ static void diagnose_responses(const struct sick_endpoints *sick, struct proxy_v
     const struct outlier outlier = verdicts_outlier(sick->verdicts, pool, &symptom->addr);
     bool is_measured = outlier.symptom != SYMPTOM_NONE;
     enum verdict_symptom kind = is_measured ? outlier.symptom : verdict.symptom;
+    if (kind == SYMPTOM_SLOW && verdict.symptom == SYMPTOM_HANGS) {
+        kind = SYMPTOM_HANGS; /* its clients leave before FLOW_ABANDONED_MS */
+    }
     symptom->code = codes[kind];
     symptom->cause = verdict_cause((struct proxy_verdict){verdict.reason, kind});
     symptom->status = kind == SYMPTOM_SLOW || kind == SYMPTOM_HANGS ? 0 : outlier.status;
-    symptom->slow_ms = outlier.slow_ms;
+    symptom->slow_ms = kind == SYMPTOM_SLOW ? outlier.slow_ms : 0;
     /* It may be merely busy, or wait for long polls. */
     symptom->is_notice = !is_measured && (kind == SYMPTOM_SLOW || kind == SYMPTOM_HANGS);
     symptom->needs_clients = !outlier.is_proven || all->is_hashed ||

@@ -17,6 +17,7 @@ struct proxy;
 enum { FLOW_CLASSES = 6, FLOW_BUCKETS = 15, FLOW_KEY_MAX = 1200, PROXY_TAILS_MAX = 16 };
 
 enum { FLOW_SLOW_MS = 250, FLOW_SLOW_BUCKET = 9 }; /* the first bucket above that time */
+enum { FLOW_ABANDONED_MS = 4000 };
 
 /* Nodes exchange counts in this order, so new fields go at the end. */
 enum flow_field {
@@ -69,6 +70,7 @@ struct proxy_flow {
     uint64_t requests_at_failure; /* FLOW_REQUESTS, including that request */
     struct client_sample clients; /* of the failed requests */
     struct client_sample slow_clients;
+    uint32_t abandoned; /* requests whose client left after FLOW_ABANDONED_MS without a response */
     struct flow_failure refusal; /* the latest of FLOW_REFUSED */
 };
 

@@ -359,6 +359,7 @@ static inline void end_request(struct exchange *exchange, struct http_fields tra
 {
     exchange->request_done = true;
     exchange->watch.is_waiting = !exchange->response_begun;
+    exchange->watch.complete_ms = worker_now(exchange->worker);
     if (trailers.len != 0 && exchange->replayable &&
         buf_put(&exchange->trailers, trailers.data, trailers.len) != RC_OK) {
         exchange_forget_replay(exchange);

@@ -131,12 +131,25 @@ static __attribute__((noinline)) struct proxy_flow *select_flow(const struct exc
     return flow;
 }
 
+/* The time of the upload, of a queue and of earlier attempts does not count. */
+static bool has_waited_in_vain(const struct exchange *exchange)
+{
+    return exchange->end == EXCHANGE_END_CLIENT && exchange->head_ns == 0 &&
+           exchange->endpoint != NULL && exchange->head_sent && exchange->request_done &&
+           worker_now(exchange->worker) - exchange->watch.complete_ms >= FLOW_ABANDONED_MS &&
+           (uv_hrtime() - MAX(exchange->sent_ns, exchange->start_ns)) / 1000000 >=
+               FLOW_ABANDONED_MS;
+}
+
 /* A long download is not slow. */
 static __attribute__((noinline)) void note_slow_client(const struct exchange *exchange,
                                                        struct proxy_flow *flow)
 {
-    if (flow->slow_clients.count < CLIENTS_NEEDED && exchange->head_ns != 0 &&
-        histogram_bucket(exchange->head_ns - exchange->start_ns) >= FLOW_SLOW_BUCKET) {
+    bool is_abandoned = has_waited_in_vain(exchange);
+    bool is_late = exchange->head_ns != 0 &&
+                   histogram_bucket(exchange->head_ns - exchange->start_ns) >= FLOW_SLOW_BUCKET;
+    flow->abandoned += is_abandoned;
+    if (flow->slow_clients.count < CLIENTS_NEEDED && (is_late || is_abandoned)) {
         client_sample_add(&flow->slow_clients, client_hash(&exchange->client_addr));
     }
 }

@@ -9,8 +9,9 @@
 struct response_watch {
     struct endpoint *endpoint; /* borrowed; NULL while nothing is watched */
     uint64_t start_ms;
-    uint32_t number; /* see outcomes_note_sent */
-    bool is_waiting; /* the request is complete, and no response has begun */
+    uint64_t complete_ms; /* when an HTTP request had arrived in full; also set while it is off */
+    uint32_t number;      /* see outcomes_note_sent */
+    bool is_waiting;      /* the request is complete, and no response has begun */
 };
 
 static inline bool response_watch_is_on(const struct response_watch *watch)
@@ -22,7 +23,10 @@ static inline bool response_watch_is_on(const struct response_watch *watch)
 static inline void response_watch_begin(struct response_watch *watch, struct endpoint *endpoint,
                                         bool is_complete, uint64_t now_ms)
 {
-    *watch = (struct response_watch){endpoint, now_ms, outcomes_note_sent(endpoint), is_complete};
+    watch->endpoint = endpoint;
+    watch->start_ms = now_ms;
+    watch->number = outcomes_note_sent(endpoint);
+    watch->is_waiting = is_complete;
     if (UNLIKELY((endpoint_flags(endpoint) & (ENDPOINT_OUT | ENDPOINT_ON_PROBATION)) != 0)) {
         outcomes_note_trial(endpoint, now_ms);
     }

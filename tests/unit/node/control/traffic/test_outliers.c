@@ -98,11 +98,40 @@ static void only_diverted_requests_that_succeed_prove_the_fault(void **state UNU
     outliers_free(&table);
 }
 
+/* In each of some seconds, a client leaves the first endpoint, and a peer responds. */
+static enum verdict_symptom after_leaving(int seconds, bool has_waited, bool is_avoided)
+{
+    struct proxy_flow flow = {.key = "shop/web\tRoute\tshop/app\t10.0.0.0:80",
+                              .abandoned = has_waited};
+    flow.counts.values[FLOW_CLASS] = 1;
+    flow.counts.values[FLOW_BUCKET + (has_waited ? SLOW + 1 : FAST)] = 1;
+    for (int i = 0; i < seconds; i++) {
+        (void)first_outlier(is_avoided);
+        outliers_add(&table, &flow);
+        respond(1, FAST);
+        outliers_tick(&table, on_slow, NULL);
+    }
+    return first_outlier(false).symptom;
+}
+
+static void clients_that_wait_in_vain_show_a_hang(void **state UNUSED)
+{
+    assert_int_equal(after_leaving(5, true, false), SYMPTOM_NONE);
+    assert_int_equal(after_leaving(1, true, false), SYMPTOM_HANGS);
+    assert_int_equal(after_leaving(3, false, false), SYMPTOM_HANGS);
+    (void)after(1, FAST, FAST);
+    assert_int_equal(after_leaving(20, false, true), SYMPTOM_NONE);
+    assert_int_equal(after_leaving(1, true, true), SYMPTOM_NONE);
+    assert_int_equal(after_leaving(1, true, true), SYMPTOM_HANGS);
+    outliers_free(&table);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_endpoint_is_slow_only_beside_faster_ones),
         cmocka_unit_test(only_diverted_requests_that_succeed_prove_the_fault),
+        cmocka_unit_test(clients_that_wait_in_vain_show_a_hang),
         cmocka_unit_test(slow_pages_single_out_no_endpoint_for_long),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
