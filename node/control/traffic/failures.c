@@ -6,6 +6,7 @@
 #include "node/base/buf.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/rpc_json.h"
+#include "node/control/traffic/verdicts.h"
 
 #include <stdio.h>
 
@@ -75,7 +76,8 @@ static size_t key_length(const struct series *flow, bool endpoint)
 }
 
 /* Counts either the routes or, after them, the endpoints. */
-static void count_window(struct failing_route **table, const struct meter *meter, bool endpoints)
+static void count_window(struct failing_route **table, const struct meter *meter,
+                         const struct verdicts *verdicts, bool endpoints)
 {
     uint64_t first = meter->tick - WINDOW_TICKS;
     size_t room = endpoints ? ENDPOINTS_MAX : ROUTES_MAX;
@@ -101,7 +103,7 @@ static void count_window(struct failing_route **table, const struct meter *meter
         }
         struct flow_counts sum = ring_sum(flow->slots, METER_SECONDS, first, meter->tick - 1);
         uint64_t errors =
-            flow->failure_tick >= first
+            flow->failure_tick >= first && !verdicts_endpoint_is_gone(verdicts, flow->key)
                 ? sum.values[FLOW_ERRORS] + sum.values[FLOW_UNCHECKED] + sum.values[FLOW_NEEDS_TLS]
                 : 0;
         route->unchecked += sum.values[FLOW_UNCHECKED];
@@ -207,10 +209,11 @@ static json_t *failing_backends(const struct failing_route *table)
     return backends;
 }
 
-void failures_tick(struct failing_route **table, const struct meter *meter, struct reports *reports)
+void failures_tick(struct failing_route **table, const struct meter *meter,
+                   const struct verdicts *verdicts, struct reports *reports)
 {
-    count_window(table, meter, false);
-    count_window(table, meter, true);
+    count_window(table, meter, verdicts, false);
+    count_window(table, meter, verdicts, true);
     json_t *before = failing_backends(*table);
     sweep(table, meter->tick, reports);
     json_t *now = failing_backends(*table);

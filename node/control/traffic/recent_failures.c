@@ -13,6 +13,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/status/status_inputs.h"
+#include "node/control/traffic/verdicts.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -133,7 +134,8 @@ static void evict_for(struct recent_failures *recent, const char *key)
     recent_failures_forget(recent, is_large ? own->subject : recent->routes->subject);
 }
 
-void recent_failures_add_flow(struct recent_failures *recent, const struct proxy_flow *flow)
+void recent_failures_add_flow(struct recent_failures *recent, const struct proxy_flow *flow,
+                              const struct verdicts *verdicts)
 {
     if (flow->failure_wall_ms == 0 || flow->key == NULL || flow->key[0] == '\t') {
         return;
@@ -159,6 +161,9 @@ void recent_failures_add_flow(struct recent_failures *recent, const struct proxy
         route->failure = flow->failure;
         route->failure_ms = flow->failure_wall_ms;
         route->quiet_ticks = 0;
+        if (verdicts_endpoint_is_gone(verdicts, flow->key)) { /* the request began before that */
+            route->resolved_ms = MAX(route->resolved_ms, route->failure_ms + 1);
+        }
     }
 }
 

@@ -11,12 +11,14 @@
 enum { RECENT_FAILURES_PER_ROUTE = 20, RECENT_FAILURES_ROUTES_MAX = 1024 };
 
 struct recent_failures;
+struct verdicts;
 
 struct recent_failures *recent_failures_new(struct reports *reports);
 void recent_failures_free(struct recent_failures *recent);
 
 /* These two take what proxy_collect_flows finds, in this order. */
-void recent_failures_add_flow(struct recent_failures *recent, const struct proxy_flow *flow);
+void recent_failures_add_flow(struct recent_failures *recent, const struct proxy_flow *flow,
+                              const struct verdicts *verdicts);
 void recent_failures_add(struct recent_failures *recent, const char *key,
                          const struct failed_request *request);
 

@@ -123,7 +123,7 @@ static struct meter_time read_clocks(void)
 static void on_flow(void *tier, const struct proxy_flow *flow)
 {
     meter_add(((struct tier *)tier)->meter, flow);
-    recent_failures_add_flow(((struct tier *)tier)->recent, flow);
+    recent_failures_add_flow(((struct tier *)tier)->recent, flow, ((struct tier *)tier)->verdicts);
     verdicts_note_flow(((struct tier *)tier)->verdicts, flow);
     refusals_add(&((struct tier *)tier)->refusing, flow);
 }
@@ -190,7 +190,7 @@ static void tier_tick(void *self, struct control *control)
     }
     reports_expire(&tier->reports, gossip_net_now().mono_ms);
     meter_tick(tier->meter, read_clocks());
-    failures_tick(&tier->failing, tier->meter, &tier->reports);
+    failures_tick(&tier->failing, tier->meter, tier->verdicts, &tier->reports);
     recent_failures_tick(tier->recent, tier->meter);
     failures_outdate(tier->failing, tier->changes);
     (void)json_object_clear(tier->changes);

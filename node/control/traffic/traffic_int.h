@@ -20,14 +20,15 @@
 
 /* A table of routes with recent failures. An empty one is NULL. */
 struct failing_route;
+struct verdicts;
 
 /* Shortens the reports on routes that may have been repaired. `changes` maps "ID\tKIND" of routes,
  * the ids of Backends, and "\tShard" to the last tick whose failures may precede their change. */
 void failures_outdate(struct failing_route *table, const json_t *changes);
 
-/* Call after each meter_tick. */
+/* Call after each meter_tick. The errors of deleted endpoints do not count. */
 void failures_tick(struct failing_route **table, const struct meter *meter,
-                   struct reports *reports);
+                   const struct verdicts *verdicts, struct reports *reports);
 void failures_free(struct failing_route **table);
 
 #define FAILURE_UNCHECKED_TEXT "requests pass uninspected, because the WAF gives no verdict"

@@ -108,6 +108,24 @@ bool verdicts_local(const struct verdicts *verdicts, const struct pool *pool,
     return true;
 }
 
+bool verdicts_endpoint_is_gone(const struct verdicts *verdicts, const char *key)
+{
+    const char *backend = key + flow_key_prefix(key, 2) + 1;
+    size_t len = flow_key_prefix(backend, 1);
+    const char *address = backend + len + 1;
+    char id[FLOW_KEY_MAX];
+    (void)snprintf(id, sizeof(id), "%.*s/%s", (int)len, backend, address);
+    if (address[0] == '\0' || endpoint_find(verdicts->routing, id) != NULL) {
+        return false;
+    }
+    id[len] = '\0';
+    const struct pool *pool = pool_named(verdicts->routing, id);
+    struct addr addr; /* of a DNS name */
+    struct proxy_verdict verdict;
+    return pool == NULL || pool->backend == NULL || addr_parse(address, &addr, NULL) != RC_OK ||
+           !backend_verdict(pool->backend, ENDPOINT_IP(addr), &verdict);
+}
+
 /* The worst verdict of this node on some addresses. False: it does not serve them. */
 static bool find_local(const struct verdicts *verdicts, const struct pool *pool,
                        const struct endpoint_addr *addrs, size_t count, struct finding *ret_finding)

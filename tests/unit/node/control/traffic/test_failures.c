@@ -2,11 +2,18 @@
  * When a route counts as failing, in simulated time.
  */
 #include "node/control/traffic/traffic_int.h"
+#include "node/control/traffic/verdicts.h"
 #include "tests/support/unit.h"
 
 static struct meter *meter;
 static struct failing_route *table;
 static char reported[256];
+static bool is_gone;
+
+bool verdicts_endpoint_is_gone(const struct verdicts *verdicts UNUSED, const char *key UNUSED)
+{
+    return is_gone;
+}
 
 bool reports_publish(struct reports *reports, const char *subject, const char *text)
 {
@@ -29,6 +36,7 @@ static int start(void **state)
     (void)state;
     meter = meter_new((struct meter_time){0});
     reported[0] = '\0';
+    is_gone = false;
     return 0;
 }
 
@@ -51,7 +59,7 @@ static const char *after(int seconds, uint64_t requests, uint64_t errors)
     for (int i = 0; i < seconds; i++) {
         meter_add(meter, &flow);
         meter_tick(meter, (struct meter_time){0});
-        failures_tick(&table, meter, &reports);
+        failures_tick(&table, meter, NULL, &reports);
     }
     return reported;
 }
@@ -88,6 +96,14 @@ static void a_change_shortens_the_report(void **state)
     }
 }
 
+static void the_last_error_of_a_deleted_endpoint_does_not_linger(void **state UNUSED)
+{
+    assert_string_equal(after(1, 100, 0), "");
+    assert_string_equal(after(1, 1, 1), "");
+    is_gone = true;
+    assert_string_equal(after(4, 0, 0), ""); /* only the error is left in the window */
+}
+
 static void a_busy_route_is_judged_by_its_share(void **state)
 {
     (void)state;
@@ -103,6 +119,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_single_failed_request_is_reported_for_a_minute, start,
                                         stop),
         cmocka_unit_test_setup_teardown(a_change_shortens_the_report, start, stop),
+        cmocka_unit_test_setup_teardown(the_last_error_of_a_deleted_endpoint_does_not_linger, start,
+                                        stop),
         cmocka_unit_test_setup_teardown(a_busy_route_is_judged_by_its_share, start, stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
