@@ -40,6 +40,53 @@ enum problem_code problem_code_named(const char *name)
     return PROBLEM_NONE;
 }
 
+enum { ARGUMENTS_MAX = 320 };
+
+static bool is_plain(const char *name)
+{
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/[]";
+    return name[0] != '\0' && name[strspn(name, plain)] == '\0';
+}
+
+/* Returns the placeholder that `out` replaces, or NULL. */
+static const char *write_arguments(const char *kind, const char *subject, const char *backend,
+                                   char out[ARGUMENTS_MAX])
+{
+    const char *quote = strpbrk(subject, "[]") != NULL ? "'" : "";
+    const char *slash = strchr(subject, '/');
+    const char *placeholder = NULL;
+    int len = 0;
+    if (strcmp(kind, "Endpoint") == 0 && slash != NULL && is_plain(backend)) {
+        bool is_default = strncmp(subject, "default/", strlen("default/")) == 0;
+        placeholder = "BACKEND/ADDRESS";
+        len = snprintf(out, ARGUMENTS_MAX, "%s%s%s%s%s%.*s", quote, backend, slash, quote,
+                       is_default ? "" : " -n ", is_default ? 0 : (int)(slash - subject), subject);
+    } else if (strcmp(kind, "Node") == 0 || strcmp(kind, "VirtualAddress") == 0) {
+        placeholder = strcmp(kind, "Node") == 0 ? "NODE" : "NAME";
+        len = snprintf(out, ARGUMENTS_MAX, "%s%s%s", quote, subject, quote);
+    }
+    return is_plain(subject) && len < ARGUMENTS_MAX ? placeholder : NULL;
+}
+
+const char *problem_remedy(enum problem_code code, const char *kind, const char *subject,
+                           const char *backend, char out[PROBLEM_REMEDY_MAX])
+{
+    char arguments[ARGUMENTS_MAX];
+    const char *placeholder = write_arguments(kind, subject, backend, arguments);
+    const char *rest = definitions[code].remedy;
+    size_t len = 0;
+    while (placeholder != NULL && strstr(rest, placeholder) != NULL) {
+        const char *found = strstr(rest, placeholder);
+        len += (size_t)snprintf(out + len, PROBLEM_REMEDY_MAX - len, "%.*s%s", (int)(found - rest),
+                                rest, arguments);
+        len = MIN(len, (size_t)PROBLEM_REMEDY_MAX - 1);
+        rest = found + strlen(placeholder);
+    }
+    (void)snprintf(out + len, PROBLEM_REMEDY_MAX - len, "%s", rest);
+    return out;
+}
+
 const char *problem_severity_name(enum problem_severity severity)
 {
     return severities[severity];

@@ -57,6 +57,14 @@ const struct problem_definition *problem_definition(enum problem_code code);
 /* An unknown name gives PROBLEM_NONE. */
 enum problem_code problem_code_named(const char *name);
 
+enum { PROBLEM_REMEDY_MAX = 1024 };
+
+/* Writes the remedy with the subject's names in its commands, and returns `out`. `subject` is
+ * "name" or "namespace/name", and `backend` may be empty. A name that a shell or a chat tool could
+ * interpret leaves the placeholder. */
+const char *problem_remedy(enum problem_code code, const char *kind, const char *subject,
+                           const char *backend, char out[PROBLEM_REMEDY_MAX]);
+
 /* "Notice", "Warning" or "Critical"; "" for SEVERITY_NONE. */
 const char *problem_severity_name(enum problem_severity severity);
 /* Ignores case. An unknown name gives SEVERITY_NONE. */

@@ -22,7 +22,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     bool differs = incident_merge(&again, &incident) || incident_merge(&incident, &again);
     ASSERT(!differs);
 
-    const struct alert_item item = {&incident, STAGE_CLOSED, STAGE_WARNING};
+    const struct alert_item item = {&incident, STAGE_CLOSED, STAGE_WARNING, incident.code};
     const struct alert_message message = {"skein", &item, 1, UINT64_C(1800000000000), 0};
     char *text = alert_body_text(&message);
     ASSERT(strlen(text) <= ALERT_TEXT_MAX && strpbrk(text, "@<`") == NULL);

@@ -94,10 +94,12 @@ static void print_problems(struct cli *cli, const json_t *response)
     json_t *seen = json_object();
     for (size_t i = 0; i < json_array_size(items); i++) {
         const char *code = text_at(json_array_get(items, i), "code");
-        if (json_object_get(seen, code) == NULL) {
-            (void)json_object_set_new(seen, code, json_true());
-            (void)fprintf(cli->out, "%s: %s\n", code, text_at(json_array_get(items, i), "remedy"));
+        char *line = mem_printf("%s: %s\n", code, text_at(json_array_get(items, i), "remedy"));
+        if (json_object_get(seen, line) == NULL) {
+            (void)json_object_set_new(seen, line, json_true());
+            (void)fputs(line, cli->out);
         }
+        mem_free(line);
     }
     json_decref(seen);
 }

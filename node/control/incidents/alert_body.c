@@ -106,6 +106,14 @@ static void put_summary(struct buf *out, const struct incident *incident)
     }
 }
 
+static void put_remaining(struct buf *out, const char *code)
+{
+    if (code != NULL) {
+        (void)buf_puts(out, "; it still has the problem ");
+        put_inert(out, code);
+    }
+}
+
 /* ---- text ---- */
 
 static void put_line(struct buf *out, const struct alert_message *message,
@@ -123,9 +131,10 @@ static void put_line(struct buf *out, const struct alert_message *message,
         char since[TIME_TEXT_MAX], until[TIME_TEXT_MAX];
         (void)buf_printf(out, " (%.19sZ to %.19sZ)", time_format_wall(incident->since_ms, since),
                          time_format_wall(incident->until_ms, until));
+        put_remaining(out, item->remaining);
     } else if (message->count == 1) {
-        (void)buf_printf(out, "\n%s",
-                         problem_definition(problem_code_named(incident->code))->remedy);
+        char remedy[PROBLEM_REMEDY_MAX];
+        (void)buf_printf(out, "\n%s", incident_remedy(incident, remedy));
     }
 }
 
@@ -194,12 +203,13 @@ char *alert_body_json(const struct alert_message *message, bool is_bare)
 /* ---- Alertmanager ---- */
 
 static json_t *alert_of(const struct alert_message *message, const struct incident *incident,
-                        enum problem_severity severity, uint64_t ends_ms)
+                        enum problem_severity severity, uint64_t ends_ms, const char *remaining)
 {
     json_t *shown = incident_show(incident);
     struct buf summary;
     buf_init(&summary, BODY_BYTES_MAX);
     put_summary(&summary, incident);
+    put_remaining(&summary, remaining);
     char starts[TIME_TEXT_MAX], ends[TIME_TEXT_MAX];
     uint64_t lead_ms = (uint64_t)message->clock_lead_ms;
     uint64_t starts_ms = MIN(incident->since_ms, MIN(ends_ms, message->wall_ms));
@@ -227,13 +237,14 @@ char *alert_body_alertmanager(const struct alert_message *message)
         const struct incident *incident = item->incident;
         if (item->told == STAGE_WARNING && incident->severity == SEVERITY_CRITICAL) {
             /* The severity is a label, so the warning is another alert. */
-            (void)json_array_append_new(ended,
-                                        alert_of(message, incident, SEVERITY_WARNING, past_ms));
+            (void)json_array_append_new(
+                ended, alert_of(message, incident, SEVERITY_WARNING, past_ms, NULL));
         }
         bool ends = item->stage == STAGE_CLOSED;
         uint64_t ends_ms = ends ? MIN(incident->until_ms, past_ms) : message->wall_ms + FIRING_MS;
-        (void)json_array_append_new(ends ? ended : firing,
-                                    alert_of(message, incident, incident->severity, ends_ms));
+        (void)json_array_append_new(
+            ends ? ended : firing,
+            alert_of(message, incident, incident->severity, ends_ms, item->remaining));
     }
     if (message->count == 0) {
         const struct incident test = {.since_ms = message->wall_ms,
@@ -242,7 +253,7 @@ char *alert_body_alertmanager(const struct alert_message *message)
                                       .subject = "default",
                                       .message = "this webhook receives the cluster's incidents"};
         json_t *alert =
-            alert_of(message, &test, SEVERITY_WARNING, message->wall_ms + TEST_FIRING_MS);
+            alert_of(message, &test, SEVERITY_WARNING, message->wall_ms + TEST_FIRING_MS, NULL);
         (void)json_object_del(json_object_get(alert, "annotations"), "description");
         (void)json_array_append_new(firing, alert);
     }

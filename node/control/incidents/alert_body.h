@@ -12,6 +12,7 @@ struct alert_item {
     const struct incident *incident;
     enum incident_stage stage;
     enum incident_stage told; /* what the webhook was told before */
+    const char *remaining; /* with STAGE_CLOSED: the code of a problem that the subject has now */
 };
 
 /* Without items, it is a test message. */

@@ -174,6 +174,12 @@ bool incident_unpack(const uint8_t *value, size_t len, struct incident *ret_inci
 
 /* ---- showing ---- */
 
+const char *incident_remedy(const struct incident *incident, char out[PROBLEM_REMEDY_MAX])
+{
+    return problem_remedy(problem_code_named(incident->code), incident->kind, incident->subject,
+                          incident->backend, out);
+}
+
 json_t *incident_show(const struct incident *incident)
 {
     size_t len = incident_namespace_len(incident);
@@ -191,14 +197,14 @@ json_t *incident_show(const struct incident *incident)
         (void)json_array_append_new(nodes, json_stringn(at, len));
     }
     char id[MEMBER_ID_TEXT_MAX], problem[MEMBER_ID_TEXT_MAX];
-    char since[TIME_TEXT_MAX], until[TIME_TEXT_MAX];
+    char since[TIME_TEXT_MAX], until[TIME_TEXT_MAX], remedy[PROBLEM_REMEDY_MAX];
     bool is_open = incident->until_ms == 0;
-    return json_pack(
-        "{s:s,s:s,s:s,s:s,s:s,s:o,s:o,s:s,s:s*,s:s,s:s}", "id", status_member_id(incident->id, id),
-        "problem", status_member_id(incident->problem, problem), "state",
-        is_open ? "Open" : "Closed", "code", incident->code, "severity",
-        problem_severity_name(incident->severity), "subject", subject, "nodes", nodes, "since",
-        time_format_wall(incident->since_ms, since), "until",
-        is_open ? NULL : time_format_wall(incident->until_ms, until), "message", incident->message,
-        "remedy", problem_definition(problem_code_named(incident->code))->remedy);
+    return json_pack("{s:s,s:s,s:s,s:s,s:s,s:o,s:o,s:s,s:s*,s:s,s:s}", "id",
+                     status_member_id(incident->id, id), "problem",
+                     status_member_id(incident->problem, problem), "state",
+                     is_open ? "Open" : "Closed", "code", incident->code, "severity",
+                     problem_severity_name(incident->severity), "subject", subject, "nodes", nodes,
+                     "since", time_format_wall(incident->since_ms, since), "until",
+                     is_open ? NULL : time_format_wall(incident->until_ms, until), "message",
+                     incident->message, "remedy", incident_remedy(incident, remedy));
 }

@@ -72,6 +72,9 @@ size_t incident_pack(const struct incident *incident, enum incident_part parts,
                      uint8_t out[INCIDENT_PACKED_MAX]);
 MUST_CHECK bool incident_unpack(const uint8_t *value, size_t len, struct incident *ret_incident);
 
+/* As problem_remedy. */
+const char *incident_remedy(const struct incident *incident, char out[PROBLEM_REMEDY_MAX]);
+
 /* One item of GET /v1/incidents without `deliveries`, as a new object. */
 json_t *incident_show(const struct incident *incident);
 

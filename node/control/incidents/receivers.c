@@ -14,6 +14,7 @@
 #include "node/control/incidents/alert_body.h"
 #include "node/control/incidents/alert_post.h"
 #include "node/control/incidents/incidents_int.h"
+#include "node/control/problems/problems.h"
 #include "proto/facts.pb-c.h"
 #include "proto/validate/alerts.h"
 #include "proto/validate/validate.h"
@@ -340,6 +341,14 @@ static bool is_firing(const Skein__AlertWebhook *to, const struct incident *inci
            !last->is_dropped && webhook_selects(to, incident);
 }
 
+static const char *remaining_code(const struct incidents *incidents,
+                                  const struct incident *incident)
+{
+    const struct problem_record *record =
+        problems_worst_of(incidents->control->problems, incident->kind, incident->subject);
+    return record != NULL ? record->code_name : NULL;
+}
+
 /* A refused message is repeated as it was, so that later incidents are not dropped with it. */
 static size_t collect_items(const struct receiver *receiver, const Skein__AlertWebhook *to,
                             struct alert_item *items, size_t *ret_due)
@@ -354,7 +363,8 @@ static size_t collect_items(const struct receiver *receiver, const Skein__AlertW
         if (stage != STAGE_NONE && now_ms >= at->known_ms + SPREAD_MS &&
             (receiver->refusals == 0 || is_in_batch(receiver, incident->id, stage))) {
             items[count++] = (struct alert_item){
-                incident, stage, incident_delivery_to(incident, receiver->webhook)->stage};
+                incident, stage, incident_delivery_to(incident, receiver->webhook)->stage,
+                stage == STAGE_CLOSED ? remaining_code(incidents, incident) : NULL};
         }
     }
     *ret_due = count;
@@ -362,7 +372,7 @@ static size_t collect_items(const struct receiver *receiver, const Skein__AlertW
         if (receiver->reads_clock && is_firing(to, &at->incident) &&
             delivery_due(to, &at->incident, wall_ms, &terms) == STAGE_NONE) {
             enum incident_stage stage = (enum incident_stage)at->incident.severity;
-            items[count++] = (struct alert_item){&at->incident, stage, stage};
+            items[count++] = (struct alert_item){&at->incident, stage, stage, NULL};
         }
     }
     return count;

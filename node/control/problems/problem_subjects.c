@@ -67,6 +67,18 @@ static const struct problem_record *record_of(const struct problems *problems, c
     return id != NULL ? problems_find(problems, json_string_value(id)) : NULL;
 }
 
+const struct problem_record *problems_worst_of(const struct problems *problems, const char *kind,
+                                               const char *subject)
+{
+    const struct problem_record *worst = NULL, *record;
+    for (size_t i = 0; (record = record_of(problems, kind, subject, i)) != NULL; i++) {
+        if (worst == NULL || record->severity > worst->severity) {
+            worst = record;
+        }
+    }
+    return worst;
+}
+
 static const struct problem_record *endpoint_record(const struct problems *problems, const char *id)
 {
     char subject[OBJECT_ID_MAX + 1];

@@ -84,12 +84,13 @@ json_t *problems_show(const struct problems *problems, const struct problem_reco
     if (record->backend[0] != '\0') {
         (void)json_object_set_new(subject, "backend", json_string(record->backend));
     }
-    char since[TIME_TEXT_MAX];
+    char since[TIME_TEXT_MAX], remedy[PROBLEM_REMEDY_MAX];
+    (void)problem_remedy(record->code, record->kind, record->subject, record->backend, remedy);
     return json_pack("{s:s,s:s,s:s,s:o,s:o,s:s,s:s,s:s}", "id", record->id, "code",
                      record->code_name, "severity", problem_severity_name(record->severity),
                      "subject", subject, "nodes", problems_nodes(problems, record), "since",
                      time_format_wall(record->since_wall_ms, since), "message", record->message,
-                     "remedy", problem_definition(record->code)->remedy);
+                     "remedy", remedy);
 }
 
 static int compare_records(const void *left, const void *right)

@@ -30,6 +30,10 @@ struct problem_record {
 /* Includes covered problems. Returns NULL if the problem does not exist now. */
 const struct problem_record *problems_find(const struct problems *problems, const char *id);
 
+/* The subject's most severe problem, which may be covered, or NULL. */
+const struct problem_record *problems_worst_of(const struct problems *problems, const char *kind,
+                                               const char *subject);
+
 /* Visits all problems, covered ones too, in no order. */
 void problems_each(const struct problems *problems,
                    void (*visit)(void *arg, const struct problem_record *record), void *arg);

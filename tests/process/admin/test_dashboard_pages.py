@@ -466,7 +466,7 @@ def test_shards_by_node_and_a_silent_node(make_cluster, page):
     first.api.put("settings", "default", {"alerts": {"openAfter": "1s"}})
     second.kill()
     page.open(first.url)
-    page.wait_text("#attention", "Critical Node r2", "NodeDown for", "skeinctl forget NODE")
+    page.wait_text("#attention", "Critical Node r2", "NodeDown for", "skeinctl forget r2")
     page.wait_text("#traffic", "The traffic of r2 is missing")
     until(lambda: page.run("Chart.getChart('chart-rate').options.plugins.changes.spans.length"), "it is marked", 60)
     page.click("#attention a[href$=nodes]")

@@ -143,6 +143,20 @@ def test_one_incident_gives_one_message_and_one_resolution(make_cluster, receive
     assert all(f"{event}: incident={opened['id']}" in logs for event in ("incident opened", "incident closed"))
 
 
+def test_a_resolution_names_the_problem_that_remains(make_cluster, receiver):
+    node = make_cluster(1, workers=1).start()[0]
+    set_alerts(node, receiver.webhook("text", format="Text"), closeAfter="1s")
+    with Fault(node) as fault:
+        fault.server.scripts["/"] = lambda _: (500, {})
+        until(lambda: node.get(f"app-{fault.server.server_port}.test").status == 500, "a request fails")
+        await_problem(node, "EndpointFailing", fault.subject, severity="Notice")
+        fault.begin()
+        await_incident(node, fault.subject, deliveries={"text": "Sent"})
+        del fault.server.scripts["/health"]
+        await_incident(node, fault.subject, "Closed", {"text": "Sent"})
+    assert receiver.got("text")[-1].body.endswith("; it still has the problem EndpointFailing")
+
+
 def test_incident_outlasts_an_upgrade_a_restart_and_a_full_disk(make_cluster, receiver):
     node = make_cluster(1, workers=1)[0]
     disk = Disk(node)

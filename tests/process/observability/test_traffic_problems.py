@@ -4,6 +4,8 @@ import contextlib
 import http.client
 import itertools
 import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -170,6 +172,47 @@ def test_a_broken_endpoint_with_little_traffic(shared, unique, make_origin, faul
         await_listed(shared[1], unique, (code, "Warning", f"{unique}/{bad.address}"))
         await_problem(shared[1], code, f"{unique}/{bad.address}", words)
         bad.released.set()
+
+
+def test_an_endpoint_hangs_if_its_clients_give_up_before_the_timeout(shared, unique, make_origin):
+    node, bad = shared[0], make_origin("bad")
+    host = deploy(shared, unique, make_origin("good").address, bad.address)
+    until(lambda: status(node, host) and bad.count > 3, "the endpoint has worked", pause=0.01)
+    bad.delay, waiting, seen = 300, [], []
+
+    def request():
+        """Each client leaves after 4.5 s. Returns whether the problem has been a warning for 30 requests."""
+        client = socket.create_connection(("127.0.0.1", node.http_port))
+        client.sendall(f"POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: 1\r\n\r\nx".encode())
+        waiting.append((time.monotonic() + 4.5, client))
+        while waiting[0][0] < time.monotonic():
+            waiting.pop(0)[1].close()
+        seen.extend(one for one in problems(node, subject=f"{unique}/{bad.address}")
+                    if seen or one["severity"] == "Warning")
+        return len(seen) >= 30
+
+    try:
+        until(request, "the endpoint has a lasting warning", 60, pause=0.1)
+    finally:
+        bad.released.set()
+        for _, client in waiting:
+            client.close()
+    assert {(one["code"], one["severity"]) for one in seen} == {("EndpointHanging", "Warning")}
+    assert f"`skeinctl drain endpoint app/{bad.address} -n {unique}`" in seen[0]["remedy"]
+
+
+def test_a_failure_of_a_deleted_endpoint_is_no_problem(shared, unique, make_origin):
+    node, old = shared[0], make_origin("old", delay=300, status=lambda _: 500)
+    host = deploy(shared, unique, old.address)
+    witness = deploy(shared, f"{unique}-w", old.address)
+    with ThreadPoolExecutor() as pool:
+        results = [pool.submit(status, node, name) for name in (host, witness)]
+        until(lambda: old.count == 2, "the requests have arrived")
+        deploy(shared, unique, make_origin("new").address)
+        old.released.set()
+        assert [result.result() for result in results] == [500, 500]
+    await_problem(node, "EndpointFailing", f"{unique}-w/{old.address}")
+    assert listed(node, unique) == [] and troubled(node, "backends", unique) == []
 
 
 def test_errors_are_severe_only_if_several_clients_get_them(shared, unique, make_origin):

@@ -250,9 +250,9 @@ static void storm_is_one_message_that_counts_the_rest(void **state UNUSED)
     (void)snprintf(critical.message, sizeof(critical.message), "@here <!channel> ` [a](b)\\");
     struct alert_item items[500];
     for (size_t i = 0; i < ARRAY_LEN(items); i++) {
-        items[i] = (struct alert_item){&warning, STAGE_WARNING, STAGE_NONE};
+        items[i] = (struct alert_item){&warning, STAGE_WARNING, STAGE_NONE, NULL};
     }
-    items[499] = (struct alert_item){&critical, STAGE_CRITICAL, STAGE_NONE};
+    items[499] = (struct alert_item){&critical, STAGE_CRITICAL, STAGE_NONE, NULL};
     json_t *body =
         parse(alert_body_json(&(struct alert_message){"edge", items, 500, today_ms, 0}, false));
     const char *text = text_at(body, "content");
@@ -272,9 +272,9 @@ static void one_namespace_cannot_fill_a_message(void **state UNUSED)
     struct incident bank = incident_of(3, "bank/a", 0), shop = incident_of(4, "shop/a", 0);
     struct alert_item items[63];
     for (size_t i = 0; i < ARRAY_LEN(items); i++) {
-        items[i] = (struct alert_item){&noisy, STAGE_CRITICAL, STAGE_NONE};
+        items[i] = (struct alert_item){&noisy, STAGE_CRITICAL, STAGE_NONE, NULL};
     }
-    items[60] = (struct alert_item){&shop, STAGE_WARNING, STAGE_NONE};
+    items[60] = (struct alert_item){&shop, STAGE_WARNING, STAGE_NONE, NULL};
     items[61].incident = &bank;
     items[62].incident = &node;
     json_t *body =
@@ -290,11 +290,28 @@ static void one_namespace_cannot_fill_a_message(void **state UNUSED)
     json_decref(body);
 }
 
+static void remedy_has_only_harmless_names(void **state UNUSED)
+{
+    static const char *const cases[][2] = {
+        {"default/10.0.0.1:80", "endpoint app/10.0.0.1:80`."},
+        {"shop/[::1]:80", "endpoint 'app/[::1]:80' -n shop`."},
+        {"shop/unix:/run/a.sock", "endpoint app/unix:/run/a.sock -n shop`."},
+        {"shop/unix:/run/$(a)@here", "endpoint BACKEND/ADDRESS`."},
+    };
+    char text[PROBLEM_REMEDY_MAX];
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        (void)problem_remedy(PROBLEM_EndpointHanging, "Endpoint", cases[i][0], "app", text);
+        assert_non_null(strstr(text, cases[i][1]));
+    }
+    (void)problem_remedy(PROBLEM_NodeStopped, "Node", "r2", "", text);
+    assert_non_null(strstr(text, "`skeinctl drain r2` or `skeinctl forget r2`"));
+}
+
 static void rise_ends_the_warning_in_alertmanager(void **state UNUSED)
 {
     struct incident incident = incident_of(1, "r1", 0);
     incident.severity = SEVERITY_CRITICAL;
-    const struct alert_item item = {&incident, STAGE_CRITICAL, STAGE_WARNING};
+    const struct alert_item item = {&incident, STAGE_CRITICAL, STAGE_WARNING, NULL};
     json_t *alerts = parse(
         alert_body_alertmanager(&(struct alert_message){"edge", &item, 1, today_ms, -3600000}));
     const json_t *ended = json_array_get(alerts, 0), *firing = json_array_get(alerts, 1);
@@ -328,6 +345,7 @@ int main(void)
         cmocka_unit_test(older_duplicate_takes_the_place_of_the_younger),
         cmocka_unit_test(storm_is_one_message_that_counts_the_rest),
         cmocka_unit_test(one_namespace_cannot_fill_a_message),
+        cmocka_unit_test(remedy_has_only_harmless_names),
         cmocka_unit_test(rise_ends_the_warning_in_alertmanager),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
