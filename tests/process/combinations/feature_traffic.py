@@ -94,7 +94,8 @@ class Visit:
 
 def random_route(site, rng, name):
     excluded = ["fallback:used"] if rng.random() < 0.8 else []
-    return site.route(name, features.random_set(rng, HOSTS[name], excluded), rng.choice([*BACKENDS, *site.more_backends]))
+    chosen = features.random_set(rng, HOSTS[name], excluded)
+    return site.route(name, chosen, rng.choice([*BACKENDS, *site.more_backends]))
 
 
 def shard(owners, mode="Forward"):
