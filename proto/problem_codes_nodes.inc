@@ -5,8 +5,8 @@ X(NodeDown, NodeDown, CRITICAL, PROBLEM_IS_EVIDENT,
 X(NodeIsolated, NodeDown, CRITICAL, PROBLEM_IS_EVIDENT,
   "A node reaches none of the other members.",
   "Repair its network. If the other nodes are down, start them.")
-X(NodeStopped, NodeDown, WARNING, PROBLEM_IS_EVIDENT,
-  "A node was stopped without a drain. After ten minutes, the notice becomes a warning.",
+X(NodeStopped, NodeDown, WARNING, 0,
+  "A node was stopped without a drain. It is a notice for ten minutes, unless its upgrade had failed.",
   "Start it. If it is meant to stay off, run `skeinctl drain NODE` or `skeinctl forget NODE`.")
 X(NodeUnreachable, NodeDown, WARNING, 0, "Gossip with a running node fails over UDP or TCP.",
   "Allow the port of `cluster.bind` for UDP and TCP between all nodes, and check "
@@ -47,6 +47,9 @@ X(NodeNameTaken, NodeReadOnly, WARNING, 0, "Two running nodes have the same name
   "Change `node.name` on one of them, and restart it.")
 X(NodeCrashed, NodeCrashed, WARNING, 0, "A node has crashed in the last ten minutes.",
   "Report the crash, with the file in the folder `crashes` of `node.dataDir`.")
+X(NodeKilled, NodeKilled, WARNING, 0,
+  "A node has started in the last ten minutes after a kill or a power loss. It is a notice until the third time in an hour.",
+  "Look for an OOM kill, a signal or a reboot in the system's log. After an OOM kill, give the node more memory.")
 X(CrashBlocked, CrashBlocked, CRITICAL, PROBLEM_IS_EVIDENT,
   "A route, another object or HTTP/3 is blocked, because it made nodes crash or hang.",
   "Edit or delete the object, and report the crash.")
@@ -67,8 +70,8 @@ X(KernelFileHidden, KernelFileHidden, WARNING, 0,
   "A node cannot read a file of the kernel that it needs.",
   "Mount `/proc` for the node, and restart it.")
 X(ConfinementIncomplete, ConfinementIncomplete, NOTICE, 0,
-  "A node has surplus capabilities, or lacks its system call filter or the Landlock that it requests.",
-  "`skeinctl cluster confinement` shows the reason.")
+  "A node has surplus capabilities, lacks its system call filter or the Landlock that it requests, or keeps the sandbox of an old unit.",
+  "Follow the message. `skeinctl cluster confinement` shows what is in force.")
 X(KeeperFailed, KeeperFailed, WARNING, 0,
   "A node has no working keeper, so it holds no virtual address, runs no command and cannot upgrade in place. It is a notice for an hour after a replacement, and while none is possible.",
   "Follow the message. Look for an OOM kill or a signal in the system's log.")

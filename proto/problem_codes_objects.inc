@@ -17,4 +17,4 @@ X(ObjectImpaired, NotAdmitted, NOTICE, PROBLEM_ON_REQUEST,
   "The status of an object reports a fault that no other problem explains.",
   "Read the status with `skeinctl describe KIND NAME`, and repair what it names.")
 X(ObjectWarning, NotAdmitted, NOTICE, PROBLEM_ON_REQUEST, "The status of an object has a warning.",
-  "Read the status with `skeinctl describe KIND NAME`, and correct the object.")
+  "Read the status with `skeinctl describe KIND NAME`, and remove the cause that it names.")

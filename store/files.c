@@ -45,7 +45,7 @@ struct lock_text {
     uintmax_t inode; /* 0: unknown */
 };
 
-enum { LOCK_TEXT_MAX = 64 };
+enum { LOCK_TEXT_MAX = 64, LOCK_LINE_BYTES = 38 };
 
 static struct lock_text lock_read(int fd)
 {
@@ -94,6 +94,19 @@ void folder_settle(const char *dir)
 bool store_mark_copied(const struct store *store)
 {
     return lock_write(store->lock_fd, UINTMAX_MAX) && fsync(store->lock_fd) == 0;
+}
+
+void store_write_note(const struct store *store, const char *note)
+{
+    char line[STORE_NOTE_MAX + 1];
+    (void)snprintf(line, sizeof(line), "%-*.*s\n", STORE_NOTE_MAX - 1, STORE_NOTE_MAX - 1, note);
+    ssize_t written UNUSED = pwrite(store->lock_fd, line, STORE_NOTE_MAX, LOCK_LINE_BYTES);
+}
+
+void store_read_note(const struct store *store, char out[STORE_NOTE_MAX])
+{
+    ssize_t len = pread(store->lock_fd, out, STORE_NOTE_MAX - 1, LOCK_LINE_BYTES);
+    out[MAX(len, (ssize_t)0)] = '\0';
 }
 
 int folder_lock(const char *dir, int *ret_fd, bool *ret_copied, struct err_info *err)

@@ -233,4 +233,12 @@ MUST_CHECK int store_open_shared(const char *dir, int lock_fd, struct store **re
 int store_lock_fd(const struct store *store);
 void store_record_pid(const struct store *store); /* in the lock file */
 
+enum { STORE_NOTE_MAX = 128 };
+
+/* The second line of the lock file is a note for the next process. It must not begin with a digit,
+ * which scripts would take for a process ID. Errors are ignored, and a missing note is "". Both may
+ * be called while the store thread runs. */
+void store_write_note(const struct store *store, const char *note);
+void store_read_note(const struct store *store, char out[STORE_NOTE_MAX]);
+
 #endif

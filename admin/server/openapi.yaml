@@ -1143,7 +1143,7 @@ schemas:
       truncated: {type: boolean, description: Whether a limit left something out.}
   ProblemRecord:
     type: object
-    required: [id, code, severity, subject, nodes, since, message, remedy]
+    required: [id, code, severity, subject, nodes, message, remedy]
     properties:
       id: {type: string, description: Identifies the problem on every node.}
       code: {type: string, description: The stable name of this type of problem. Later versions add codes.}
@@ -1151,7 +1151,7 @@ schemas:
       subject: {$ref: "#/components/schemas/ProblemSubject", description: What has the problem.}
       nodes: {type: array, items: {type: string}, description: The nodes that find it. Empty if it is evident to all.}
       since: {type: string, format: date-time,
-        description: "When it began. For a notice from the status of an object, the object's last change."}
+        description: "When it began. A notice from the status of an object has none."}
       message: {type: string, description: What is wrong.}
       remedy: {type: string, description: What to do about it.}
   ProblemSubject:

@@ -19,6 +19,13 @@
 #include <stdio.h>
 #include <string.h>
 
+/* An old process ends its successor when it gets the reason, so the log comes first. */
+static void report_early_failure(const struct err_info *err)
+{
+    (void)fprintf(stderr, "skeind: %s\n", err->text);
+    takeover_report_exit(err->text);
+}
+
 /* What the settings name has to be there, too: a node would end over it at its start. */
 static int check(const struct settings *settings, const struct settings_resolved *resolved)
 {
@@ -50,13 +57,13 @@ static int run(const struct settings *settings)
     struct settings_resolved resolved;
     log_setup(LOG_LEVEL_INFO, false, settings->node_name);
     if (settings_resolve(settings, &resolved, &err) != RC_OK) {
-        (void)fprintf(stderr, "skeind: %s\n", err.text);
+        report_early_failure(&err);
         return NODE_EXIT_USAGE;
     }
     outbound_proxy_set(resolved.outbound);
     int code = settings->dev ? dev_prepare(settings, &err) : NODE_EXIT_OK;
     if (code != NODE_EXIT_OK) {
-        (void)fprintf(stderr, "skeind: %s\n", err.text);
+        report_early_failure(&err);
         return code;
     }
     if (settings->check_only) {
@@ -102,7 +109,7 @@ int main(int argc, char **argv)
     handoff_init();
     int rc = settings_load(argc, argv, &settings, &err);
     if (rc != RC_OK) {
-        (void)fprintf(stderr, "skeind: %s\n", err.text);
+        report_early_failure(&err);
         return rc == RC_IO ? NODE_EXIT_KEY : NODE_EXIT_USAGE;
     }
     int code = NODE_EXIT_OK;

@@ -72,27 +72,51 @@ static bool find_isolation(const struct node *node, struct findings *findings)
     return true;
 }
 
+/* The cause of a failed upgrade, such as a wrong setting, usually prevents a start too. */
+static bool had_failed_upgrade(const struct gossip *core, const struct gossip_member *member)
+{
+    char id[PROBLEM_ID_LEN + 1];
+    const void *value;
+    size_t len;
+    return gossip_fact_find(core, member->id, FACT_PROBLEMS,
+                            problem_id(PROBLEM_UpgradeFailed, "Node", member->name, id),
+                            PROBLEM_ID_LEN, &value, &len);
+}
+
+/* This one is published, because a node that was away does not know when the member left. */
+static void find_stop(const struct gossip *core, const struct gossip_member *member,
+                      const struct member_history *history, struct findings *findings)
+{
+    struct problem_finding finding = about(member, PROBLEM_NodeStopped);
+    finding.since_wall_ms = history->left_wall_ms;
+    if (had_failed_upgrade(core, member)) {
+        findings_add(findings, &finding,
+                     "it was stopped after a failed upgrade, and has not returned");
+        return;
+    }
+    if (history->left_wall_ms == 0 || time_wall_ms() < history->left_wall_ms + STOPPED_MS) {
+        finding.severity = SEVERITY_NOTICE;
+    }
+    findings_add(findings, &finding, "it was stopped, and has not returned");
+}
+
 static void find_absence(const struct node *node, const struct gossip_member *member,
-                         const struct member_history *history, bool is_isolated,
+                         struct member_history *history, bool is_isolated,
                          struct findings *findings)
 {
     bool is_drained = drain_is_wanted(&node->drain, member);
+    history->is_relapse = member->state == MEMBER_DEAD && !is_drained && !is_isolated &&
+                          history->revived_ms != 0 &&
+                          member->state_since_ms < history->revived_ms + RELAPSE_MS;
     if (member->state == MEMBER_DEAD) {
         char addr[ADDR_TEXT_MAX];
         struct problem_finding finding = about(member, PROBLEM_NodeDown);
         finding.severity = is_drained ? SEVERITY_NOTICE : SEVERITY_CRITICAL;
         finding.is_covered = is_isolated;
-        if (history->revived_ms != 0 && member->state_since_ms < history->revived_ms + RELAPSE_MS) {
-            finding.hold_ms = RELAPSE_HOLD_MS;
-        }
         findings_add(findings, &finding, "it %sdoes not respond at %s",
                      is_drained ? "is drained, and " : "", addr_format(&member->addr, addr));
     } else if (!is_drained && !is_autoscaled(node)) {
-        struct problem_finding finding = about(member, PROBLEM_NodeStopped);
-        if (time_mono_ms() < member->state_since_ms + STOPPED_MS) {
-            finding.severity = SEVERITY_NOTICE;
-        }
-        findings_add(findings, &finding, "it was stopped, and has not returned");
+        find_stop(node->control.core, member, history, findings);
     }
 }
 
@@ -141,6 +165,22 @@ static void find_condition(const struct gossip_member *member, const struct cond
     }
 }
 
+/* It is added once, so that any other finding of its group replaces it. */
+static void find_return(const struct gossip_member *member, struct member_history *history,
+                        struct findings *findings)
+{
+    if (history->is_relapse && status_is_running(member)) {
+        struct problem_finding finding = about(member, PROBLEM_NodeDown);
+        finding.severity = SEVERITY_WARNING;
+        finding.hold_ms = RELAPSE_HOLD_MS;
+        findings_add(findings, &finding,
+                     "it responds again, but has failed repeatedly; this ends after %d s without "
+                     "a failure",
+                     RELAPSE_HOLD_MS / 1000);
+        history->is_relapse = false;
+    }
+}
+
 static void update_history(const struct gossip_member *member, struct member_history *history)
 {
     if (history->is_dead && member->state != MEMBER_DEAD) {
@@ -173,12 +213,14 @@ void member_problems(struct node *node, struct findings *findings)
     const struct gossip *core = node->control.core;
     bool is_isolated = find_isolation(node, findings);
     bool clocks_differ = false, is_clock_named = false;
+    departures_update(node);
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
         struct member_history fresh = {0};
         struct member_history *history = members_history(node, i);
         history = history != NULL ? history : &fresh;
         update_history(member, history);
+        find_return(member, history, findings);
         struct condition condition;
         if (!status_is_running(member)) {
             if (!is_replaced(core, member)) {

@@ -681,6 +681,9 @@ static int start_all(struct node *node, struct err_info *err)
     if (rc != RC_OK) {
         return rc;
     }
+    if (!takeover_is_active(node)) {
+        kills_begin_run(node);
+    }
     readiness_load(node);
     startup_load(node);
     replica_start(node);

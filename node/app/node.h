@@ -210,6 +210,13 @@ enum node_exit {
     NODE_EXIT_KEY = 78,        /* the key file or the settings file cannot be used */
 };
 
+enum { KILLS_KEPT = 3 };
+
+struct kills {
+    uint64_t wall_ms[KILLS_KEPT]; /* the starts that followed a kill, the latest first; 0: none */
+    bool is_noted;                /* the store's note says that this process runs */
+};
+
 struct node {
     struct control control; /* first, so that a pointer to it is also the context of callbacks */
     int exit_code;
@@ -244,6 +251,7 @@ struct node {
     struct readiness readiness;
     struct cloned cloned;
     struct startup startup;
+    struct kills kills;
     struct join_list join_list;
     json_t *warnings; /* cluster_warnings.c */
 
@@ -324,6 +332,19 @@ void member_problems(struct node *node, struct findings *findings);
 void member_problems_of_joining(const struct node *node, struct findings *findings);
 void link_problems(const struct node *node, struct findings *findings);
 
+/* ---- departures.c ---- */
+
+/* Sets member_history.left_wall_ms of the members that have left. */
+void departures_update(struct node *node);
+
+/* ---- kills.c ---- */
+
+/* Call when this process has become the node. */
+void kills_begin_run(struct node *node);
+/* Call before the store closes. Does nothing unless this process was the node. */
+void kills_end_run(struct node *node);
+void kills_problems(const struct node *node, struct findings *findings);
+
 /* ---- metrics.c ---- */
 
 /* As admin_ops.metrics; ctx is the node. */
@@ -364,6 +385,9 @@ void members_turn(struct node *node);
 /* What member_problems.c remembers of a member. It starts zeroed. */
 struct member_history {
     bool is_dead;
+    bool is_relapse;        /* NodeDown lists a death that came soon after a return */
+    uint64_t departure_key; /* these two describe its latest departure; see departures.c */
+    uint64_t left_wall_ms;
     uint64_t revived_ms; /* when it last ceased to be dead */
     uint64_t joining_ms; /* since when it has been joining */
 };

@@ -142,6 +142,7 @@ void node_find_problems(struct control *control, struct findings *findings)
     member_problems(node, findings);
     cluster_warnings_problems(node, findings);
     find_own(node, findings);
+    kills_problems(node, findings);
     find_deletions(control->core, findings);
     find_shards(node, findings);
     routing_unapplied_problems(control->routing, findings);

@@ -525,6 +525,7 @@ void replica_stop(struct node *node)
         store_writer_stop(node->control.writer);
         node->control.writer = NULL;
     }
+    kills_end_run(node);
     store_close(node->store);
     node->store = NULL;
 }

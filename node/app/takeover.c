@@ -158,6 +158,7 @@ void takeover_commit(struct node *node)
     handoff_set_parent(node->takeover.channel); /* for NODE_RUN_AGAIN */
     (void)store_writer_pause(node->control.writer, false);
     store_record_pid(node->store);
+    kills_begin_run(node);
     notify_open(&node->notify);
     if (upgrade_listen(node, &err) != RC_OK) {
         log_error("no other container can take over", "reason=\"%s\"", err.text);
@@ -225,6 +226,17 @@ void takeover_report_readiness(struct node *node)
 void takeover_report_failure(struct node *node, const char *reason)
 {
     send_text(node, HANDOFF_FAILED, reason);
+}
+
+void takeover_report_exit(const char *reason)
+{
+    struct handoff channel = handoff_from_parent();
+    if (channel.fd >= 0) {
+        struct handoff_message message = {.type = HANDOFF_FAILED};
+        (void)snprintf(message.text, sizeof(message.text), "the new process exited: %.400s",
+                       reason);
+        handoff_send(&channel, &message, -1);
+    }
 }
 
 void takeover_abort(struct node *node, const char *reason)

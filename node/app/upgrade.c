@@ -262,8 +262,8 @@ static void fail(struct node *node, const char *reason)
 static void fail_after_exit(struct node *node)
 {
     int status = node->upgrade.launcher_status;
-    char reason[200] = "the new process exited; see its messages above, or run skeind --check with "
-                       "the same settings";
+    char reason[200] = "the new process exited without reporting a reason; read that node's log, "
+                       "or run skeind --check there with the same settings";
     if (node->upgrade.channel.is_external) {
         (void)snprintf(reason, sizeof(reason), "the new process exited; see its log");
     } else if (node->upgrade.successor == 0 && WIFSIGNALED(status)) {

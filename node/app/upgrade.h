@@ -143,6 +143,8 @@ MUST_CHECK int takeover_step(struct node *node, enum handoff_type stage, struct 
 void takeover_commit(struct node *node);
 
 void takeover_report_failure(struct node *node, const char *reason);
+/* The same before node_run. */
+void takeover_report_exit(const char *reason);
 
 /*
  * Keeps unhealthy endpoints out of traffic across an in-place upgrade. Without it, the new process

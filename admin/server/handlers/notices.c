@@ -47,13 +47,14 @@ static json_t *subject_of(const struct kind *kind, const char *id)
     return subject;
 }
 
-/* Counts a notice. Returns its item, which lacks the message, or NULL if it is not listed. */
+/* Counts a notice. Returns its item, which lacks the message, or NULL if it is not listed. A status
+ * does not say when its fault began, so the item has no `since`. */
 static json_t *add(struct notices *notices, enum problem_code code, const struct kind *kind,
-                   const char *id, uint64_t since_ms)
+                   const char *id, uint64_t changed_ms)
 {
     const struct problem_filter *filter = notices->filter;
     if ((filter->code != PROBLEM_NONE && code != filter->code) ||
-        (filter->kind != NULL && kind != filter->kind) || since_ms > filter->latest_ms) {
+        (filter->kind != NULL && kind != filter->kind) || changed_ms > filter->latest_ms) {
         return NULL;
     }
     notices->total++;
@@ -61,12 +62,11 @@ static json_t *add(struct notices *notices, enum problem_code code, const struct
         return NULL;
     }
     const struct problem_definition *definition = problem_definition(code);
-    char hex[PROBLEM_ID_LEN + 1], since[TIME_TEXT_MAX];
-    json_t *item =
-        json_pack("{s:s,s:s,s:s,s:o,s:[],s:s,s:s,s:s}", "id", problem_id(code, kind->name, id, hex),
-                  "code", definition->name, "severity", problem_severity_name(definition->severity),
-                  "subject", subject_of(kind, id), "nodes", "since",
-                  time_format_wall(since_ms, since), "message", "", "remedy", definition->remedy);
+    char hex[PROBLEM_ID_LEN + 1];
+    json_t *item = json_pack(
+        "{s:s,s:s,s:s,s:o,s:[],s:s,s:s}", "id", problem_id(code, kind->name, id, hex), "code",
+        definition->name, "severity", problem_severity_name(definition->severity), "subject",
+        subject_of(kind, id), "nodes", "message", "", "remedy", definition->remedy);
     (void)json_array_append_new(notices->items, item);
     return item;
 }
@@ -84,10 +84,10 @@ static bool next_line(const char **at, const char *prefix, size_t prefix_len, ch
 static void add_missing(struct notices *notices, const struct summary *summary)
 {
     const char *user = summary_text(summary, SUMMARY_ID);
-    uint64_t since_ms = summary->modified_hlc >> 16;
+    uint64_t changed_ms = summary->modified_hlc >> 16;
     char id[KEY_MAX];
     for (const char *at = summary_text(summary, SUMMARY_MISSING);
-         since_ms <= notices->filter->latest_ms &&
+         changed_ms <= notices->filter->latest_ms &&
          next_line(&at, user, strcspn(user, "/") + 1, id);) {
         char key[KEY_MAX + sizeof("Backend")];
         (void)snprintf(key, sizeof(key), "Backend %s", id);
@@ -96,7 +96,8 @@ static void add_missing(struct notices *notices, const struct summary *summary)
             continue;
         }
         (void)json_object_set_new(notices->missing, id, json_true());
-        json_t *item = add(notices, PROBLEM_BackendMissing, kind_by_name("Backend"), id, since_ms);
+        json_t *item =
+            add(notices, PROBLEM_BackendMissing, kind_by_name("Backend"), id, changed_ms);
         if (item != NULL) {
             (void)json_object_set_new(
                 item, "message",
@@ -133,7 +134,8 @@ static bool is_explained(const struct notices *notices, const struct summary *su
 }
 
 /* Returns the item of the object's own notice, or NULL. */
-static json_t *add_object(struct notices *notices, const struct summary *summary, uint64_t since_ms)
+static json_t *add_object(struct notices *notices, const struct summary *summary,
+                          uint64_t changed_ms)
 {
     const char *id = summary_text(summary, SUMMARY_ID);
     enum problem_code code = summary->code != PROBLEM_NONE ? summary->code : PROBLEM_ObjectImpaired;
@@ -150,7 +152,7 @@ static json_t *add_object(struct notices *notices, const struct summary *summary
     if (kind_is_backend(notices->scan.kind)) {
         (void)json_object_set_new(notices->backends, id, json_integer(code));
     }
-    return add(notices, code, notices->scan.kind, id, since_ms);
+    return add(notices, code, notices->scan.kind, id, changed_ms);
 }
 
 static void visit_summary(void *arg, const struct summary *summary)
@@ -187,11 +189,11 @@ static bool visit_node(void *arg, const struct object *object)
 {
     const struct node_scan *scan = arg;
     struct summary *summary = summary_new(scan->notices->view, object, NULL, 0);
-    uint64_t since_ms = object->modified_hlc >> 16;
-    if (since_ms == 0 || summary->code == PROBLEM_NodeUnavailable) {
-        since_ms = time_wall_ms();
+    uint64_t changed_ms = object->modified_hlc >> 16;
+    if (changed_ms == 0 || summary->code == PROBLEM_NodeUnavailable) {
+        changed_ms = time_wall_ms();
     }
-    json_t *item = add_object(scan->notices, summary, since_ms);
+    json_t *item = add_object(scan->notices, summary, changed_ms);
     json_t *message = item != NULL ? trouble_message(object) : NULL;
     for (size_t i = 0; item != NULL && message == NULL && i < scan->member_count; i++) {
         const struct admin_member *member = &scan->members[i];

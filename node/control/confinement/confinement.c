@@ -5,6 +5,7 @@
 
 #include "admin/server/member.h"
 #include "gossip/net/gossip_net.h"
+#include "node/base/kernel_file.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/path_refusal.h"
@@ -18,6 +19,7 @@
 #include "proto/facts.pb-c.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { REFUSAL_MS = 10 * 60000, REPLACEMENT_MS = 60 * 60000 };
@@ -27,6 +29,7 @@ enum { REFUSAL_MS = 10 * 60000, REPLACEMENT_MS = 60 * 60000 };
 struct confinement {
     const struct control *control;
     struct confine_status status; /* it cannot change after the start */
+    bool has_old_sandbox;
 };
 
 static void copy_text(char *out, size_t size, const char *text)
@@ -148,7 +151,11 @@ static void confinement_problems(void *self, struct findings *findings)
     struct problem_finding finding = {.code = PROBLEM_ConfinementIncomplete,
                                       .kind = "Node",
                                       .subject = confinement->control->settings->node_name};
-    if (status->has_surplus) {
+    if (confinement->has_old_sandbox) {
+        findings_add(findings, &finding,
+                     "it was upgraded in place, and keeps the sandbox of its old systemd unit; run "
+                     "`systemctl restart skeind` there when convenient");
+    } else if (status->has_surplus) {
         findings_add(findings, &finding, "it keeps surplus capabilities: %s",
                      status->surplus_reason);
     } else if (status->filter.state == CONFINE_UNAVAILABLE) {
@@ -171,6 +178,10 @@ static int confinement_start(struct control *control, struct err_info *err UNUSE
     control->confinement = mem_new(sizeof(struct confinement));
     control->confinement->control = control;
     confine_status(&control->confinement->status);
+    /* The unit of 0.5 hides /proc/sys, and the current one does not. */
+    control->confinement->has_old_sandbox = control->is_successor &&
+                                            getenv("NOTIFY_SOCKET") != NULL &&
+                                            kernel_file_is_hidden(KERNEL_FILE_PORT_RANGE);
     return RC_OK;
 }
 

@@ -627,6 +627,11 @@ bool crash_guard_is_restart(const struct crash_guard *guard)
     return guard->is_restart;
 }
 
+uint64_t crash_guard_own_crash_ms(const struct crash_guard *guard)
+{
+    return guard->own_crash_ms;
+}
+
 static int crash_guard_new(struct control *control, struct err_info *err UNUSED)
 {
     struct crash_guard *guard = mem_new(sizeof(*guard));

@@ -28,6 +28,9 @@ void crash_guard_use_keys(struct crash_guard *guard, const struct key_ring *ring
  * current as that of a running node. */
 bool crash_guard_is_restart(const struct crash_guard *guard);
 
+/* The wall clock time of this node's latest crash or hang, or 0. */
+uint64_t crash_guard_own_crash_ms(const struct crash_guard *guard);
+
 /* Applies what has changed. Call in every turn of the loop, before the node starts to serve. */
 void crash_guard_turn(struct crash_guard *guard, bool serving);
 

@@ -463,6 +463,13 @@ static void find_as_holder(const struct vips *vips, const struct vip_entry *entr
             findings_add(findings, &finding, "%s", told.problem);
         }
     }
+    if (vips_is_at_risk(entry, census)) { /* this explains the warning in its status */
+        struct problem_finding covered = finding;
+        covered.code = PROBLEM_FailoverAtRisk;
+        covered.severity = SEVERITY_NOTICE;
+        covered.is_covered = true;
+        findings_add(findings, &covered, "a standby would lack a majority");
+    }
     if (seen.deaf.count > 0) {
         find_deafness(vips, seen.deaf, census.up, findings);
         return;

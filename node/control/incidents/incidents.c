@@ -24,6 +24,9 @@ enum {
     LINGER_FACTOR = 5,
 };
 
+/* It is appended, because the longer of two such messages wins when versions merge. */
+#define GONE_TEXT "; closed because the node is out of service"
+
 /* A problem that exists, has existed a moment ago, or has an open incident. */
 struct problem_watch {
     UT_hash_handle hh;
@@ -74,7 +77,8 @@ static void describe_problem(const struct incidents *incidents, const struct pro
                              struct incident *incident)
 {
     incident->severity = MIN(record->severity, SEVERITY_CRITICAL);
-    (void)snprintf(incident->message, sizeof(incident->message), "%s", record->message);
+    (void)snprintf(incident->message, sizeof(incident->message) - strlen(GONE_TEXT), "%s",
+                   record->message);
     json_t *nodes = problems_nodes(incidents->control->problems, record);
     size_t len = 0;
     incident->nodes[0] = '\0';
@@ -137,6 +141,44 @@ static bool is_out_of_sight(const struct gossip *core, const struct incident *in
     return running < dead && lacks_finder;
 }
 
+/* What can be known about an incident whose problem is not listed, from the least to the most. */
+enum witness { WITNESS_GONE, WITNESS_AWAITED, WITNESS_RUNNING };
+
+/* A node is awaited while its absence is a problem, and so not if it is drained, scaled away or
+ * forgotten. */
+static enum witness witness_named(const struct control *control, const char *name)
+{
+    const struct gossip_member *member = status_find_member(control->core, name);
+    if (member != NULL && status_is_running(member)) {
+        return WITNESS_RUNNING;
+    }
+    char id[PROBLEM_ID_LEN + 1];
+    const struct problem_record *absence =
+        problems_find(control->problems, problem_id(PROBLEM_NodeDown, "Node", name, id));
+    bool is_awaited = absence != NULL && (absence->code == PROBLEM_NodeStopped ||
+                                          absence->severity >= SEVERITY_WARNING);
+    return is_awaited ? WITNESS_AWAITED : WITNESS_GONE;
+}
+
+/* To see that a problem has ended, it takes the node that had it, and one of those that found it.
+ */
+static enum witness witness_of(const struct control *control, const struct incident *incident)
+{
+    enum witness finders = incident->nodes[0] != '\0' ? WITNESS_GONE : WITNESS_RUNNING;
+    char nodes[sizeof(incident->nodes)], *rest = NULL;
+    memcpy(nodes, incident->nodes, sizeof(nodes));
+    for (const char *name = strtok_r(nodes, " ", &rest); name != NULL && finders != WITNESS_RUNNING;
+         name = strtok_r(NULL, " ", &rest)) {
+        enum witness finder = witness_named(control, name);
+        finders = MAX(finders, finder);
+    }
+    enum witness subject = WITNESS_RUNNING;
+    if (strcmp(incident->kind, "Node") == 0) {
+        subject = witness_named(control, incident->subject);
+    }
+    return subject != WITNESS_RUNNING ? subject : finders;
+}
+
 /* Nodes can disagree about a problem for long, so only the opener closes while it runs. */
 static void close_if_due(struct incidents *incidents, struct problem_watch *watch, bool is_first,
                          const struct alert_terms *terms)
@@ -145,12 +187,24 @@ static void close_if_due(struct incidents *incidents, struct problem_watch *watc
     struct incident *incident = &watch->open->incident;
     bool decides = incident->opener == gossip_origin(core).node ||
                    (is_first && watch->opener_away_ms >= terms->close_after_ms);
+    if (watch->timer.absent_ms == 0) {
+        return;
+    }
+    enum witness witness = witness_of(incidents->control, incident);
+    if (witness == WITNESS_AWAITED) {
+        watch->timer.absent_ms = 0;
+        watch->seen_ms = time_mono_ms();
+    }
     if (watch->timer.absent_ms < terms->close_after_ms || !decides) {
         return;
     }
     if (is_out_of_sight(core, incident)) {
         watch->timer.absent_ms = 0;
         return;
+    }
+    if (witness == WITNESS_GONE) {
+        size_t len = strlen(incident->message);
+        (void)snprintf(incident->message + len, sizeof(incident->message) - len, GONE_TEXT);
     }
     uint64_t seen_wall_ms = incidents_wall_ms(incidents) - (time_mono_ms() - watch->seen_ms);
     incident->until_ms = MAX(seen_wall_ms, incident->since_ms + 1);

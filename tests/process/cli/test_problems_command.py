@@ -87,6 +87,8 @@ def test_filters_and_limits(node):
     assert listed(node, "namespace=shop&kind=routes") == [("NotAdmitted", "Route", "shop/second")]
     assert listed(node, "namespace=shop&severity=warning") == listed(node, "minAge=1h") == []
     assert len(listed(node, "namespace=shop&minAge=1ms")) == 5
+    derived = node.api.call("GET", "/v1/problems?code=ObjectWarning", expect=200).json()["items"]
+    assert derived and not any("since" in item for item in derived), "a status does not say when its fault began"
     for query in ("severity=Warn", "code=NodeDwon", "kind=Nod", "limit=0", "minAge=5", "namespace=shop/web"):
         assert get(node, query, expect=400)["detail"].startswith(query.partition("=")[0] + ":")
     assert "Open or Closed" in node.api.call("GET", "/v1/incidents?state=opened", expect=400).text

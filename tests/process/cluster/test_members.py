@@ -75,6 +75,10 @@ def test_members_are_told(cluster, watch):
     cluster.restart(second)
     await_no_problem(first, "NodeDown", "r2")
     second.kill()
+    await_problem(first, "NodeDown", "r2", "does not respond")
+    cluster.restart(second)
+    await_problem(first, "NodeDown", "r2", "responds again", severity="Warning")
+    second.kill()
     cluster[2].kill()
     await_only(first, ("NodeIsolated", "r1"))
 

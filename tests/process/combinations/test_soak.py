@@ -183,7 +183,9 @@ def check_heaps(site, heaps):
 
 def check_silence(site):
     """Only a node that was killed, and the endpoints that are faulty on purpose, may have opened an incident."""
-    killed = {("NodeDown", fault.node) for fault in site.journal.faults if fault.kind == "kill"}
+    victims = [fault.node for fault in site.journal.faults if fault.kind == "kill"]
+    killed = {("NodeDown", name) for name in victims} | {("NodeKilled", name) for name in victims
+                                                         if victims.count(name) >= 3}
     with recorded(site, "incident"):
         assert_no_incident(site.owner, *killed, ("EndpointUnreachable", f"default/{site.address('dead')}"),
                            *(incident for feature in site.features for incident in feature.incidents))

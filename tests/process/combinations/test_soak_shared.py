@@ -72,6 +72,6 @@ def test_a_shared_address_under_faults(show, tmp_path, monkeypatch):
         fleet.close_tunnels(fleet.tunnels)
         until(lambda: (now := usage(steady))[0] <= descriptors + 30 and now[1] <= 1.5 * rules,
               "descriptors and rules return to their level", 75, pause=1)
-        assert_no_incident(steady, *(("NodeDown", node.name) for node in victims))
+        assert_no_incident(steady, *((code, node.name) for node in victims for code in ("NodeDown", "NodeKilled")))
     assert [report.read_text() for report in tmp_path.glob("san.*")] == []
     show(f"seed {SEED}, {SECONDS:g} s: {dict(counts)}")

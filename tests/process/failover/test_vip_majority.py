@@ -8,7 +8,7 @@ import pytest
 from net.lab import Lab, permitted
 from support.api import route
 from support.cluster import BIN, skeinctl
-from support.problems import await_no_problem, await_problem
+from support.problems import await_no_problem, await_problem, problems
 from support.wait import SLOW, until
 
 AT_RISK = b'skein_vip_majority_at_risk{name="four"} %d\n'
@@ -93,6 +93,7 @@ def test_replaced_node(make_lab, how):
     assert "skeinctl forget n3" in ctl(first, "vip", "list")
     assert "skeinctl forget n3" in ctl(first, "cluster")
     await_problem(first, "FailoverAtRisk", "majority", "skeinctl forget n3", severity="Warning")
+    until(lambda: not problems(first, "ObjectWarning"), "the address does not repeat that problem")
     if how == "setting":
         assert "forgetDeadMembersAfter" in str(forget_after(first, "0s", expect=422))
         forget_after(first, "1s")

@@ -128,6 +128,7 @@ def test_three_crashes_block_only_their_route_until_an_edit(node, origin, tmp_pa
     assert node.api.metric("skein_blocked_routes") == 1 and "a route is blocked" in node.log()
     await_problem(node, "CrashBlocked", "default/buggy", severity="Critical")
     await_problem(node, "NodeCrashed", node.name)
+    await_no_problem(node, "NodeKilled")
     if SCALE:
         with contextlib.closing(Browser(tmp_path)) as page:
             page.open(node.url)

@@ -11,7 +11,7 @@ import pytest
 
 from support.api import apply, backend, route, tcp_route, udp_route
 from support.netns import private_network
-from support.problems import await_no_problem, await_problem
+from support.problems import await_no_problem, await_problem, problems
 from support.upgrade import Generations
 from support.wait import until
 
@@ -29,12 +29,12 @@ def fixture_sysctl():
 
 @pytest.fixture(name="start")
 def fixture_start(make_cluster, tmp_path):
-    def start(mount):
+    def start(mount, env=None):
         node, wrapper = make_cluster(1)[0], tmp_path / "sandboxed"
         wrapper.write_text(f"""#!/bin/sh\nexec unshare -m sh -c '{mount} && exec "$@"' sh {node.program} "$@"\n""")
         wrapper.chmod(0o755)
         node.program = str(wrapper)
-        node.start().wait_ready()
+        node.start(env=env).wait_ready()
         return node
 
     return start
@@ -71,6 +71,20 @@ def test_port_ranges_leave_outgoing_ports(start, sysctl, make_origin, mount):
         assert processes[0].exits()
         check()
         processes[-1].send_signal(signal.SIGKILL)
+
+
+def test_an_upgrade_under_the_unit_of_0_5_asks_for_a_restart(start, tmp_path):
+    node = start(ONLY_PROCESSES, {"NOTIFY_SOCKET": str(tmp_path / "notify")})
+    with contextlib.closing(Generations(node.data)) as processes:
+        processes.upgrade()
+        assert processes[0].exits()
+        await_problem(node, "ConfinementIncomplete", node.name, "systemctl restart", timeout=10, severity="Notice")
+        processes[-1].send_signal(signal.SIGKILL)
+        assert processes[-1].exits()
+    node.wait_exit()
+    node.start(env={"NOTIFY_SOCKET": str(tmp_path / "notify")}).wait_ready()
+    await_problem(node, "NodeKilled")
+    assert not problems(node, "ConfinementIncomplete")
 
 
 @pytest.mark.parametrize("service_on_lo, expected", [(False, "1"), (True, "3")])

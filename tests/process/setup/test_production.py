@@ -128,13 +128,15 @@ def test_a_failed_upgrade_is_reported_and_the_old_process_keeps_serving(network,
     main_pid = "systemctl show --property MainPID --value skeind"
     old = r1.sh(main_pid).strip()
 
-    def fails(command):
+    def fails(command, reason):
         shown = r1.sh(command)
+        assert f"Reason: {reason}" in shown, shown
         assert f"the upgrade of skeind has failed. Process {old} keeps serving" in shown, shown
         assert r1.sh(f"skeinctl get routes >/dev/null 2>&1 && {main_pid}").strip() == old
 
-    fails("dpkg -i skein_*+2.deb")
-    fails("echo 'nonsense: 1' >>/etc/skein/skein.yaml && dpkg -i skein_*+1.deb")
+    fails("dpkg -i skein_*+2.deb", "the new program exited with status 1")
+    fails("echo 'nonsense: 1' >>/etc/skein/skein.yaml && dpkg -i skein_*+1.deb",
+          "the new process exited: /etc/skein/skein.yaml:")
     shown = r1.sh("sed -i /nonsense/d /etc/skein/skein.yaml && dpkg -i skein_*+1.deb")
     assert f"from process {old} to process {r1.sh(main_pid).strip()}." in shown and "Warning" not in shown, shown
 
