@@ -11,6 +11,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { SHOWN_MS = 10 * 60000, REPEATED_MS = 60 * 60000 };
@@ -19,17 +20,16 @@ enum { SHOWN_MS = 10 * 60000, REPEATED_MS = 60 * 60000 };
 static uint64_t read_note(struct node *node)
 {
     char note[STORE_NOTE_MAX];
-    struct origin own = gossip_origin(node->control.core), noted = {0};
-    uint64_t started_ms = 0, times[KILLS_KEPT];
+    struct origin own = gossip_origin(node->control.core);
     store_read_note(node->store, note);
-    if (sscanf(note, "run %" SCNx64 " %" SCNu32 " %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64,
-               &noted.node, &noted.generation, &started_ms, &times[0], &times[1],
-               &times[2]) != 3 + KILLS_KEPT ||
-        noted.node != own.node || noted.generation != own.generation) {
+    char *at = note + strcspn(note, " ");
+    if (strtoull(at, &at, 16) != own.node || strtoull(at, &at, 10) != own.generation) {
         return 0;
     }
+    uint64_t started_ms = strtoull(at, &at, 10);
     for (size_t i = 0; i < KILLS_KEPT; i++) {
-        node->kills.wall_ms[i] = times[i] <= time_wall_ms() ? times[i] : 0;
+        uint64_t wall_ms = strtoull(at, &at, 10);
+        node->kills.wall_ms[i] = wall_ms <= time_wall_ms() ? wall_ms : 0;
     }
     return started_ms;
 }

@@ -10,7 +10,7 @@ import { link, place } from "./place.js";
  * @property {string} severity
  * @property {{kind: string, namespace?: string, name: string, backend?: string}} subject
  * @property {string[]} nodes
- * @property {string} [since] It is missing if the start is unknown.
+ * @property {string} since A notice from the status of an object lacks it.
  * @property {string} [until] The end of an incident.
  * @property {string} message
  * @property {string} remedy
@@ -37,7 +37,7 @@ export function subjectLink({ code, subject: { kind, namespace, name, backend } 
 }
 
 /** @param {Problem} problem */
-export function lasted({ since = "", until }) {
+export function lasted({ since, until }) {
   const seconds = Math.max(0, ((until ? Date.parse(until) : nodeTime()) - Date.parse(since)) / 1000);
   const [size, unit] = UNITS.find(([one]) => seconds >= 2 * one) || [1, "s"];
   return `${Math.floor(seconds / size)} ${unit}`;
