@@ -29,6 +29,8 @@ struct beat_route {
     bool is_remembered; /* its fact is gone, but it may still have connections of an address */
     struct beat_window window;
     bool echoed; /* since our last datagram to it */
+    bool has_mac;
+    uint8_t mac[VIP_MAC_LEN]; /* of its machine; see beat_rival.c */
 };
 
 /* Where an address is; ascending keys. */
@@ -36,6 +38,7 @@ struct beat_place {
     uint64_t key;
     struct beat_address at;
     struct share_offer offer;
+    uint64_t rival; /* see beat_rival_member */
 };
 
 /* The probes with which a node tests itself, and the holder. */
@@ -94,6 +97,7 @@ struct beat_thread {
     struct service service;
     struct beat_route *routes;
     size_t route_count;
+    uint64_t neighbors_ms; /* the neighbor table is not read before then */
     struct beat_place *places;
     size_t place_count;
     struct beat_place *old_places; /* while a new world is being taken */
@@ -193,6 +197,13 @@ static inline uint64_t beat_checkup_due(const struct beat_forwarding *item)
 {
     return item->checkup.due_ms != 0 ? item->checkup.due_ms : UINT64_MAX;
 }
+
+/* ---- beat_rival.c ---- */
+
+/* Another host has answered for a held address. */
+void beat_rival_heard(struct beat_thread *thread, uint64_t key, const uint8_t mac[VIP_MAC_LEN]);
+/* The member that was down and had the MAC address of the last such host, or 0. */
+uint64_t beat_rival_member(const struct beat_thread *thread, uint64_t key);
 
 /* ---- beat_links.c ---- */
 

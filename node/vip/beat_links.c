@@ -64,8 +64,9 @@ static void on_connected(void *ctx, uint64_t id, bool responded)
 static void on_foreign(void *ctx, const struct addr *address, const uint8_t mac[VIP_MAC_LEN])
 {
     struct beat_thread *thread = ctx;
-    (void)mac;
-    claim_foreign(thread->core, key_of(thread, address), thread->now_ms);
+    uint64_t key = key_of(thread, address);
+    beat_rival_heard(thread, key, mac);
+    claim_foreign(thread->core, key, thread->now_ms);
 }
 
 static void on_lost(void *ctx, const struct addr *address)

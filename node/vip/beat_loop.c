@@ -139,6 +139,9 @@ void beat_event(void *ctx, enum claim_event event, uint64_t key, uint64_t other,
         thread->events_left_out++;
         return;
     }
+    if (event == CLAIM_EVENT_RIVAL && problem == CLAIM_IN_USE) {
+        other = beat_rival_member(thread, key);
+    }
     thread->events[thread->event_count++] = (struct beat_event){event, problem, key, other};
 }
 
@@ -255,6 +258,7 @@ static void take_routes(struct beat_thread *thread, const struct beat_world *wor
     mem_free(thread->routes);
     thread->routes = routes;
     thread->route_count = count;
+    thread->neighbors_ms = 0;
 }
 
 static void resume_claims(struct beat_thread *thread)
@@ -315,6 +319,10 @@ static void take_world(struct beat_thread *thread, struct beat_world *world)
     struct beat_place *places = mem_array(count + 1, sizeof(*places));
     for (size_t i = 0; i < count; i++) {
         places[i] = (struct beat_place){.key = world->claim.vips[i].key, .at = world->addresses[i]};
+        const struct beat_place *before = beat_place_find(thread, places[i].key);
+        if (before != NULL) {
+            places[i].rival = before->rival;
+        }
         if (world->offers != NULL) {
             places[i].offer = world->offers[i];
         }
@@ -426,7 +434,11 @@ static void fill_report(struct beat_thread *thread, struct beat_report *report)
     report->views = mem_array(count + 1, sizeof(*report->views));
     report->view_count = count;
     for (size_t i = 0; i < count; i++) {
-        claim_at(thread->core, i, &report->views[i]);
+        struct claim_view *view = &report->views[i];
+        claim_at(thread->core, i, view);
+        if (view->holds && view->problem == CLAIM_IN_USE) {
+            view->other = beat_rival_member(thread, view->key);
+        }
     }
     beat_forward_report(thread, report);
     report->held = claim_held(thread->core);

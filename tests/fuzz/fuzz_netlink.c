@@ -32,6 +32,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         message->nlmsg_type = types[i];
         (void)netlink_parse_link(message, &link);
         (void)netlink_parse_address(message, &address);
+        (void)netlink_parse_neighbor(message, &address.address, link.link.mac);
         if (netlink_parse_default_route(message, 2, &route)) {
             check_gateway(NULL, &route.gateway);
         }

@@ -247,8 +247,9 @@ static bool view_is_news(const struct claim_view *now, const struct claim_view *
 {
     return now->holds != before->holds || now->term != before->term ||
            now->owner != before->owner || now->problem != before->problem ||
-           now->deaf.count != before->deaf.count || now->deaf.member != before->deaf.member ||
-           now->standbys[0] != before->standbys[0] || now->standbys[1] != before->standbys[1];
+           now->other != before->other || now->deaf.count != before->deaf.count ||
+           now->deaf.member != before->deaf.member || now->standbys[0] != before->standbys[0] ||
+           now->standbys[1] != before->standbys[1];
 }
 
 /* The thread can hold addresses, or not: known from its first report on. */

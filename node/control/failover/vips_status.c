@@ -24,7 +24,8 @@ static const char *claim_problem_text(enum claim_problem problem)
         break;
     case CLAIM_IN_USE:
         return "another host on the link answers for this address; find it by its ARP entry and "
-               "take the address away from it, or choose another one";
+               "take the address away from it, or choose another one; it may be the machine of a "
+               "killed node";
     case CLAIM_STILL_SERVES:
         return "the holder sends no heartbeats but the address responds: traffic between nodes is "
                "interrupted, so the address is not moved";
@@ -86,6 +87,12 @@ const char *vips_problem_text(const struct vips *vips, const struct vip_entry *e
                        "%.40s gets no heartbeats from the holder, and no majority of the members "
                        "replies to it; check its firewall for cluster.beatBind (UDP)",
                        vips->control->settings->node_name);
+    } else if (entry->view.problem == CLAIM_IN_USE && entry->view.holds && entry->view.other != 0) {
+        char name[VIPS_NAME_MAX];
+        (void)snprintf(out, VIPS_PROBLEM_MAX,
+                       "%.40s is down, but its machine still answers for this address; start that "
+                       "node, or run `ip address del` there; if the node runs, check the firewall",
+                       vips_member_name(vips, entry->view.other, name));
     } else if (text != NULL) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s%s%s", text, more[0] != '\0' ? ": " : "", more);
     } else if (!rule_support_problem(vips, entry, out) && !siblings_problem(vips, entry, out)) {

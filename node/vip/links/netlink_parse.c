@@ -9,6 +9,7 @@
 #include <linux/if_link.h>
 #include <linux/ip.h>
 #include <linux/ipv6.h>
+#include <linux/neighbour.h>
 #include <linux/rtnetlink.h>
 #include <string.h>
 
@@ -157,6 +158,28 @@ bool netlink_parse_address(const struct nlmsghdr *message, struct netlink_addres
         }
     }
     return found;
+}
+
+bool netlink_parse_neighbor(const struct nlmsghdr *message, struct addr *ret_address,
+                            uint8_t ret_mac[VIP_MAC_LEN])
+{
+    const struct ndmsg *family = netlink_payload(message, sizeof(*family));
+    if (family == NULL || (family->ndm_family != AF_INET && family->ndm_family != AF_INET6)) {
+        return false;
+    }
+    bool has_address = false, has_mac = false;
+    EACH_ATTR(attr, mnl_nlmsg_get_payload_offset(message, sizeof(*family)),
+              mnl_nlmsg_get_payload_tail(message))
+    {
+        if (mnl_attr_get_type(attr) == NDA_DST) {
+            has_address = take_addr(family->ndm_family, attr, ret_address);
+        } else if (mnl_attr_get_type(attr) == NDA_LLADDR &&
+                   mnl_attr_get_payload_len(attr) == VIP_MAC_LEN) {
+            memcpy(ret_mac, mnl_attr_get_payload(attr), VIP_MAC_LEN);
+            has_mac = true;
+        }
+    }
+    return has_address && has_mac;
 }
 
 /* ---- routes ---- */

@@ -27,6 +27,10 @@ bool netlink_parse_link(const struct nlmsghdr *message, struct netlink_link *ret
 /* RTM_NEWADDR or RTM_DELADDR of IPv4 or IPv6. */
 bool netlink_parse_address(const struct nlmsghdr *message, struct netlink_address *ret_address);
 
+/* RTM_NEWNEIGH of IPv4 or IPv6. False unless the entry has an Ethernet address. */
+bool netlink_parse_neighbor(const struct nlmsghdr *message, struct addr *ret_address,
+                            uint8_t ret_mac[VIP_MAC_LEN]);
+
 struct netlink_route {
     struct addr gateway;
     uint32_t metric;

@@ -73,6 +73,27 @@ def test_one_machine_answers_after_the_holder_returns(fleet, keeps_data):
     assert fleet.owners(VIP) == fleet.owners(VIP6) == [other]
 
 
+def test_the_problem_names_the_member_whose_machine_still_answers(fleet):
+    for _ in range(3):
+        fleet.provide()
+    fleet.start_routers()
+    fleet.settle()
+    killed, *others = sorted(fleet.nodes, key=lambda node: not node.holds())
+    killed.ctl("vip", "move", "six", killed.name)
+    until(lambda: fleet.owners(VIP) == fleet.owners(VIP6) == [killed], "one node has both")
+    fleet.settle()
+    kill_with_watchdog(killed)
+
+    def all_say(words):
+        return all(words in node.call("GET", f"/v1/virtualaddresses/{name}")[1]["status"].get("problem", "")
+                   for node in others for name in ("four", "six"))
+
+    until(lambda: all_say(f"{killed.name} is down, but its machine still answers"), "both name it", 30, pause=0.2)
+    ip(killed.ns, f"address del {VIP}/32 dev eth0", f"address del {VIP6}/128 dev eth0")
+    ip(f"{fleet.prefix}-cl", f"address add {VIP}/32 dev eth0", f"address add {VIP6}/128 dev eth0 nodad")
+    until(lambda: all_say("another host"), "the member is not blamed for a stranger", 30, pause=0.2)
+
+
 def test_shared_addresses_leave_no_rules_and_no_arp_settings(fleet):
     fleet.begin(2)
     fleet.set_mode("Shared", detectionTime="3s")
