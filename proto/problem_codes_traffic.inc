@@ -25,7 +25,7 @@ X(AgentLost, AgentLost, WARNING, 0,
 X(TrafficFailing, TrafficFailing, CRITICAL, PROBLEM_NEEDS_TRAFFIC,
   "At least 5% of a route's requests fail, and no other problem explains it.",
   "Follow the message, or find the reason code with `skeinctl tail HOST` and read the "
-  "application's log. An application with fewer than five clients needs a `healthCheck` for alerts.")
+  "application's log. If it stays a notice for lack of clients, add a `healthCheck`.")
 X(WafBypassed, WafBypassed, WARNING, 0,
   "Requests pass uninspected, because the WAF gives no verdict.",
   "Check `skein-waf` and its Backend.")

@@ -143,6 +143,7 @@ static int add_request(struct probe_checks *checks, const struct pool *pool,
     char *text = mem_printf("GET %s%.100s (status %s)", check.host != NULL ? check.host : "",
                             check.path, statuses[0]);
     int rc = add_check(checks, pool, &check, true, text, err);
+    checks->has_request = rc == RC_OK;
     mem_free(text);
     return rc;
 }

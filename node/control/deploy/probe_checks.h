@@ -17,6 +17,7 @@ enum { PROBE_CHECKS_MAX = 2, PROBE_TIMEOUT_MAX_MS = 10000, PROBE_CHECKS_TEXT_MAX
 struct probe_checks {
     struct check_spec *specs[PROBE_CHECKS_MAX];
     size_t count;
+    bool has_request;                 /* one of them is the GET */
     uint32_t timeout_ms;              /* the longest of theirs */
     char text[PROBE_CHECKS_TEXT_MAX]; /* for people */
 };

@@ -8,10 +8,12 @@
 #include "node/base/tenant.h"
 #include "node/base/timesrc.h"
 #include "node/control/config/settings.h"
+#include "node/control/deploy/outage_probes.h"
 #include "node/control/deploy/probe_checks.h"
 #include "node/control/module/module.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_srv.h"
 #include "node/net/socket_endpoint.h"
 #include "proto/validate/validate.h"
 
@@ -27,6 +29,7 @@ enum {
     NAMESPACE_CANDIDATES_MAX = 1024,
     CANDIDATE_KEEP_MS = 30000,
     RESOLVE_INTERVAL_MS = 2000,
+    OWN_ADDRESSES_MAX = 3,
     QUEUE_ALLOWANCE_MS = 1000, /* for the wait in the prober's queue */
 };
 
@@ -55,6 +58,8 @@ struct probe_run {
     struct probe_run *prev, *next;
     struct probes *probes;
     struct rpc_reply reply;
+    void (*done)(void *arg, enum own_probe_result result); /* of probes_run_own, or NULL */
+    void *done_arg;
     Skein__Deploy__ProbeRequest *request;
     struct probe_checks checks;
     Skein__Deploy__ProbeResult *results; /* one for each address */
@@ -69,6 +74,7 @@ struct probes {
     struct prober *prober;
     struct probe_run *runs;
     struct probe_survey *surveys;
+    struct outage_probes *outages; /* NULL once the node stops */
     struct candidate *candidates;
     json_t *candidate_counts; /* by namespace */
 };
@@ -198,6 +204,24 @@ static void on_vote(void *owner, enum check_vote vote, const char *why)
     }
 }
 
+static void start_checks(struct probe_run *run, const struct pool *pool, size_t index,
+                         const struct endpoint_addr *addr, const char *host)
+{
+    char *authority = authority_without_dot(host);
+    for (size_t i = 0; i < run->checks.count; i++) {
+        struct run_target *target = mem_new(sizeof(*target));
+        *target = (struct run_target){.next = run->targets, .run = run, .index = index};
+        (void)endpoint_addr_format(addr, target->address);
+        target->target =
+            prober_add(run->probes->prober, addr, authority, run->checks.specs[i], target);
+        prober_set_tenant(target->target, tenant_of(pool->name));
+        prober_seed(run->probes->prober, target->target, CHECK_UNKNOWN, 0, CANDIDATE_KEEP_MS);
+        run->targets = target;
+        run->pending++;
+    }
+    mem_free(authority);
+}
+
 static void add_targets(struct probe_run *run, const struct pool *pool, size_t index,
                         const struct endpoint_addr *addr, const char *host)
 {
@@ -216,19 +240,7 @@ static void add_targets(struct probe_run *run, const struct pool *pool, size_t i
     }
     result->resolved = mem_grow(result->resolved, result->n_resolved + 1, sizeof(char *));
     result->resolved[result->n_resolved++] = mem_strdup(endpoint_addr_format(addr, text));
-    char *authority = authority_without_dot(host);
-    for (size_t i = 0; i < run->checks.count; i++) {
-        struct run_target *target = mem_new(sizeof(*target));
-        *target = (struct run_target){.next = run->targets, .run = run, .index = index};
-        memcpy(target->address, text, sizeof(text));
-        target->target =
-            prober_add(run->probes->prober, addr, authority, run->checks.specs[i], target);
-        prober_set_tenant(target->target, tenant_of(pool->name));
-        prober_seed(run->probes->prober, target->target, CHECK_UNKNOWN, 0, CANDIDATE_KEEP_MS);
-        run->targets = target;
-        run->pending++;
-    }
-    mem_free(authority);
+    start_checks(run, pool, index, addr, host);
 }
 
 /* A node that does not allow the folder never uses the socket, so it makes no probe. */
@@ -327,6 +339,30 @@ static void respond(struct rpc_reply reply, const Skein__Deploy__ProbeResponse *
     mem_free(bytes);
 }
 
+static void respond_with_results(struct probe_run *run)
+{
+    Skein__Deploy__ProbeResponse response = SKEIN__DEPLOY__PROBE_RESPONSE__INIT;
+    response.check = run->checks.text;
+    response.n_results = run->request->n_addresses;
+    response.results = mem_array(response.n_results + 1, sizeof(*response.results));
+    for (size_t i = 0; i < response.n_results; i++) {
+        response.results[i] = &run->results[i];
+        if (!run->request->connect_only) {
+            note_result(run, i);
+        }
+    }
+    respond(run->reply, &response);
+    mem_free(response.results);
+}
+
+static enum own_probe_result own_result(const struct probe_run *run)
+{
+    if (run->results[0].any_passed) {
+        return OWN_PROBE_PASSED;
+    }
+    return run->checks.has_request && run->pending == 0 ? OWN_PROBE_FAILED : OWN_PROBE_UNKNOWN;
+}
+
 static void run_end(struct probe_run *run)
 {
     while (run->targets != NULL) {
@@ -339,18 +375,12 @@ static void run_end(struct probe_run *run)
         run->targets = target->next;
         mem_free(target);
     }
-    Skein__Deploy__ProbeResponse response = SKEIN__DEPLOY__PROBE_RESPONSE__INIT;
-    response.check = run->checks.text;
-    response.n_results = run->request->n_addresses;
-    response.results = mem_array(response.n_results + 1, sizeof(*response.results));
-    for (size_t i = 0; i < response.n_results; i++) {
-        response.results[i] = &run->results[i];
-        if (!run->request->connect_only) {
-            note_result(run, i);
-        }
+    if (run->done != NULL) {
+        run->done(run->done_arg, own_result(run));
+    } else {
+        respond_with_results(run);
     }
-    respond(run->reply, &response);
-    for (size_t i = 0; i < response.n_results; i++) {
+    for (size_t i = 0; i < run->request->n_addresses; i++) {
         while (run->results[i].n_resolved > 0) {
             mem_free(run->results[i].resolved[--run->results[i].n_resolved]);
         }
@@ -360,7 +390,6 @@ static void run_end(struct probe_run *run)
     DL_DELETE(run->probes->runs, run);
     probe_checks_deinit(&run->checks);
     skein__deploy__probe_request__free_unpacked(run->request, NULL);
-    mem_free(response.results);
     mem_free(run->results);
     mem_free(run);
 }
@@ -377,8 +406,10 @@ static const struct pool *admit_request(const struct probes *probes,
     }
     size_t count = 0, same_count = 0;
     for (const struct probe_run *run = probes->runs; run != NULL; run = run->next) {
-        count++;
-        same_count += tenant_of(run->request->backend) == tenant_of(request->backend);
+        if (run->done == NULL) {
+            count++;
+            same_count += tenant_of(run->request->backend) == tenant_of(request->backend);
+        }
     }
     if (count >= RUNS_MAX || same_count >= NAMESPACE_RUNS_MAX) {
         *ret_refusal = "too many probes are in progress";
@@ -393,25 +424,36 @@ static const struct pool *admit_request(const struct probes *probes,
     return pool;
 }
 
+/* Takes the request, unless it returns NULL. The caller adds the targets. */
+static struct probe_run *run_new(struct probes *probes, const struct pool *pool,
+                                 Skein__Deploy__ProbeRequest *request, struct err_info *err)
+{
+    struct probe_run *run = mem_new(sizeof(*run));
+    *run = (struct probe_run){.probes = probes, .request = request};
+    if (probe_checks_init(&run->checks, pool, request, err) != RC_OK) {
+        probe_checks_deinit(&run->checks);
+        mem_free(run);
+        return NULL;
+    }
+    run->results = mem_array(request->n_addresses + 1, sizeof(*run->results));
+    run->deadline_ms = time_mono_ms() + run->checks.timeout_ms + QUEUE_ALLOWANCE_MS;
+    DL_APPEND(probes->runs, run);
+    control_wake(probes->control, 0);
+    return run;
+}
+
 /* Takes the request, unless it fails. */
 static int run_begin(struct probes *probes, const struct pool *pool, struct rpc_reply reply,
                      Skein__Deploy__ProbeRequest *request, struct err_info *err)
 {
-    struct probe_run *run = mem_new(sizeof(*run));
-    *run = (struct probe_run){.probes = probes, .reply = reply, .request = request};
-    int rc = probe_checks_init(&run->checks, pool, request, err);
-    if (rc != RC_OK) {
-        probe_checks_deinit(&run->checks);
-        mem_free(run);
-        return rc;
+    struct probe_run *run = run_new(probes, pool, request, err);
+    if (run == NULL) {
+        return RC_INVALID;
     }
-    run->results = mem_array(request->n_addresses + 1, sizeof(*run->results));
-    run->deadline_ms = time_mono_ms() + run->checks.timeout_ms + QUEUE_ALLOWANCE_MS;
+    run->reply = reply;
     for (size_t i = 0; i < request->n_addresses; i++) {
         add_address(run, pool, i);
     }
-    DL_APPEND(probes->runs, run);
-    control_wake(probes->control, 0);
     return RC_OK;
 }
 
@@ -443,6 +485,88 @@ static void on_request(void *ctx, struct rpc_reply reply, const void *body, size
     skein__deploy__probe_request__free_unpacked(request, NULL);
 }
 
+/* ---- the node's own probes ---- */
+
+/* Returns how many indexes it has chosen: that of the address, and those of the next endpoints that
+ * take requests. The address has served clients, so dead endpoints alone cannot fail the probe. */
+static size_t choose_endpoints(const struct pool_expansion *expansion, const char *address,
+                               size_t chosen[OWN_ADDRESSES_MAX])
+{
+    char text[ENDPOINT_TEXT_MAX];
+    size_t first = 0, count = 0;
+    while (first < expansion->count &&
+           strcmp(endpoint_addr_format(&expansion->endpoints[first].addr, text), address) != 0) {
+        first++;
+    }
+    if (first == expansion->count) {
+        return 0;
+    }
+    chosen[count++] = first;
+    for (size_t i = 1; i < expansion->count && count < OWN_ADDRESSES_MAX; i++) {
+        size_t at = (first + i) % expansion->count;
+        const struct proxy_endpoint *endpoint = &expansion->endpoints[at];
+        if (endpoint->weight > 0 && !endpoint->draining && !endpoint->backup) {
+            chosen[count++] = at;
+        }
+    }
+    return count;
+}
+
+/* The run has one result, which all its targets share. */
+static struct probe_run *own_run_new(struct probes *probes, const struct pool *pool)
+{
+    char *addresses[] = {unconst("")};
+    Skein__Deploy__ProbeRequest draft = SKEIN__DEPLOY__PROBE_REQUEST__INIT;
+    draft.addresses = addresses;
+    draft.n_addresses = ARRAY_LEN(addresses);
+    uint8_t bytes[8];
+    Skein__Deploy__ProbeRequest *request = skein__deploy__probe_request__unpack(
+        NULL, skein__deploy__probe_request__pack(&draft, bytes), bytes);
+    struct err_info err = {0};
+    struct probe_run *run = request != NULL ? run_new(probes, pool, request, &err) : NULL;
+    if (run == NULL) {
+        skein__deploy__probe_request__free_unpacked(request, NULL);
+    }
+    return run;
+}
+
+static const char *authority_of(const struct endpoint_node *node, const struct endpoint_addr *addr)
+{
+    if (node->host == NULL) {
+        return NULL;
+    }
+    const struct resolver_target *target = srv_target(node, &addr->ip);
+    return target != NULL ? target->authority : endpoint_spec(endpoint_object(node))->address;
+}
+
+bool probes_run_own(struct probes *probes, const char *backend, const char *address,
+                    void (*done)(void *arg, enum own_probe_result result), void *arg)
+{
+    const struct routing *routing = probes->control->routing;
+    const struct pool *pool = pool_named(routing, backend);
+    if (pool == NULL) {
+        return false;
+    }
+    struct routing_mark mark = routing_mark(routing);
+    struct pool_expansion expansion; /* it has only what the endpoint address policy allows */
+    pool_expand(pool, &expansion);
+    size_t chosen[OWN_ADDRESSES_MAX];
+    size_t count = choose_endpoints(&expansion, address, chosen);
+    struct probe_run *run = count > 0 ? own_run_new(probes, pool) : NULL;
+    if (run != NULL) {
+        run->done = done;
+        run->done_arg = arg;
+        for (size_t i = 0; i < count && run->checks.has_request; i++) {
+            const struct endpoint_addr *addr = &expansion.endpoints[chosen[i]].addr;
+            start_checks(run, pool, 0, addr, authority_of(expansion.nodes[chosen[i]], addr));
+        }
+    }
+    mem_free(expansion.endpoints);
+    mem_free(expansion.nodes);
+    routing_release(routing, mark);
+    return run != NULL;
+}
+
 /* ---- the module ---- */
 
 static void probes_turn(void *self, struct control *control UNUSED)
@@ -458,7 +582,11 @@ static void probes_turn(void *self, struct control *control UNUSED)
 
 static void probes_tick(void *self, struct control *control UNUSED)
 {
-    expire_candidates(self, time_mono_ms());
+    struct probes *probes = self;
+    expire_candidates(probes, time_mono_ms());
+    if (probes->outages != NULL) {
+        outage_probes_tick(probes->outages);
+    }
 }
 
 static int probes_start(struct control *control, struct err_info *err UNUSED)
@@ -468,6 +596,7 @@ static int probes_start(struct control *control, struct err_info *err UNUSED)
     *control->probes = (struct probes){.control = control,
                                        .prober = prober_new(&control->loop, &ops),
                                        .candidate_counts = json_object()};
+    control->probes->outages = outage_probes_new(control);
     control->routing->has_passed = has_passed;
     control->routing->has_passed_ctx = control->probes;
     rpc_register(control->net, PROBES_METHOD, on_request, control);
@@ -480,6 +609,8 @@ static void probes_stop(void *self)
     while (probes->runs != NULL) {
         run_end(probes->runs);
     }
+    outage_probes_free(probes->outages);
+    probes->outages = NULL;
     expire_candidates(probes, UINT64_MAX);
     prober_free(probes->prober);
     probes->prober = NULL;

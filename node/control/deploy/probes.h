@@ -26,6 +26,16 @@ Skein__Deploy__ProbeResponse *probes_read(const struct rpc_result *result, size_
 MUST_CHECK int probes_survey(void *ctx, const Skein__Deploy__ProbeRequest *request,
                              admin_json_done done, void *arg, struct err_info *err);
 
+enum own_probe_result { OWN_PROBE_UNKNOWN, OWN_PROBE_PASSED, OWN_PROBE_FAILED };
+
+/*
+ * Sends the GET of a deployment from this node to a few of the Backend's endpoints, among them the
+ * one at `address`. It has failed if it fails at all of them. Deployments neither use the result
+ * nor count the probe. If it returns true, `done` runs later.
+ */
+bool probes_run_own(struct probes *probes, const char *backend, const char *address,
+                    void (*done)(void *arg, enum own_probe_result result), void *arg);
+
 /* The calls of probes_survey that have not ended. */
 struct probe_survey **probes_surveys(struct probes *probes);
 

@@ -78,6 +78,36 @@ static void choose_subject(const struct failure_context *context, const struct f
     }
 }
 
+static bool all_fail_at_endpoints(const struct route_failure *failure,
+                                  const struct failure_parts *parts, enum flow_cause cause)
+{
+    return (cause == FLOW_CAUSE_ENDPOINT || cause == FLOW_CAUSE_TIMEOUT) &&
+           parts->address[0] != '\0' && failure->percent >= SENT_PERCENT_MIN &&
+           (failure->failed_all || failure->percent >= OUTAGE_PERCENT_MIN);
+}
+
+static enum outage_state check_outage(const struct failure_context *context,
+                                      const struct route_failure *failure,
+                                      const struct failure_parts *parts)
+{
+    if (context->outage.want == NULL || failure->clients.count >= CLIENTS_NEEDED ||
+        strcmp(parts->kind, "Route") != 0) {
+        return OUTAGE_UNCHECKED;
+    }
+    return context->outage.want(context->outage.ctx, parts->backend, parts->address);
+}
+
+static const char *describe_outage(enum outage_state outage)
+{
+    if (outage == OUTAGE_CONFIRMED) {
+        return "; the node's own request fails too";
+    }
+    if (outage == OUTAGE_REFUTED) {
+        return "; the node's own request succeeds, so no alert is sent for fewer than five clients";
+    }
+    return "";
+}
+
 void failure_add_problem(void *arg, const struct route_failure *failure)
 {
     const struct failure_context *context = arg;
@@ -85,7 +115,15 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
     split_key(failure->key, &parts);
     enum flow_cause cause =
         failure->is_unchecked ? FLOW_CAUSE_SERVICE : flow_failure_cause(&failure->failure);
-    if (is_explained(context, &parts, cause, failure->is_unchecked)) {
+    enum outage_state outage = OUTAGE_UNCHECKED;
+    if (all_fail_at_endpoints(failure, &parts, cause)) {
+        outage = check_outage(context, failure, &parts);
+        bool needs_clients = outage == OUTAGE_UNCHECKED || outage == OUTAGE_REFUTED;
+        sick_endpoints_keep(context->sick, parts.backend, needs_clients ? &failure->clients : NULL,
+                            context->findings);
+    }
+    /* The problem that explains a confirmed outage may itself be a notice for lack of clients. */
+    if (outage != OUTAGE_CONFIRMED && is_explained(context, &parts, cause, failure->is_unchecked)) {
         return;
     }
     struct problem_finding finding = {.code = PROBLEM_TrafficFailing,
@@ -104,7 +142,7 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
     if (cause != FLOW_CAUSE_REQUEST && failure->percent >= SENT_PERCENT_MIN) {
         bool is_outage = failure->percent >= OUTAGE_PERCENT_MIN && !failure->is_unchecked;
         finding.severity = is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING;
-        finding.clients = &failure->clients;
+        finding.clients = outage != OUTAGE_CONFIRMED ? &failure->clients : NULL;
     }
     if (failure->is_unchecked) {
         finding.code = PROBLEM_WafBypassed;
@@ -118,8 +156,8 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
         !pool_named(context->routing, finding.subject)->exists) {
         (void)snprintf(text, sizeof(text), "the Backend does not exist");
     }
-    findings_add(context->findings, &finding, "%s traffic of %s %s is failing: %s",
+    findings_add(context->findings, &finding, "%s traffic of %s %s is failing: %s%s",
                  failure->percent >= OUTAGE_PERCENT_MIN ? "all" : "some",
                  slash != NULL ? parts.kind : "nonTls on", slash != NULL ? slash + 1 : parts.route,
-                 text);
+                 text, describe_outage(outage));
 }

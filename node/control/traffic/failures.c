@@ -34,7 +34,6 @@ struct failing_route {
     uint64_t outdated_tick; /* failures up to this one may come from an earlier configuration */
     char *backend;          /* of the reported failure; may be NULL */
     char *endpoint_cause;   /* the reported failure, if it names an endpoint; else NULL */
-    bool failed_all;        /* in the last window that had requests */
     struct route_failure latest; /* its key is NULL before the first report */
     struct recent_clients clients;
     double smooth_requests, smooth_errors; /* a window may have only one request */
@@ -123,7 +122,7 @@ static void count_window(struct failing_route **table, const struct meter *meter
 static bool evaluate(struct failing_route *route, uint64_t tick, struct reports *reports)
 {
     if (route->requests != 0) {
-        route->failed_all = route->errors >= route->requests;
+        route->latest.failed_all = route->errors >= route->requests;
         route->smooth_requests = route->smooth_requests * 7 / 8 + (double)route->requests;
         route->smooth_errors =
             route->smooth_errors * 7 / 8 + (double)MIN(route->errors, route->requests);
@@ -134,7 +133,7 @@ static bool evaluate(struct failing_route *route, uint64_t tick, struct reports 
         /* A few successes do not show that a route's share of failures is below the threshold. */
         bool is_sparse = !route->is_endpoint && route->requests < 100 / PERCENT_MIN;
         uint64_t age = tick - route->failure_tick;
-        return route->failed_all && route->failure_tick > route->outdated_tick
+        return route->latest.failed_all && route->failure_tick > route->outdated_tick
                    ? age < SILENT_TICKS
                    : is_sparse && age < SPARSE_TICKS;
     }
@@ -142,8 +141,9 @@ static bool evaluate(struct failing_route *route, uint64_t tick, struct reports 
     if (tick - route->reported_tick >= WINDOW_TICKS) {
         /* The text has no counts, so a steady failure causes no further gossip. */
         char text[TEXT_MAX];
-        size_t len = (size_t)snprintf(
-            text, sizeof(text), "%s traffic is failing: ", route->failed_all ? "all" : "some");
+        size_t len =
+            (size_t)snprintf(text, sizeof(text),
+                             "%s traffic is failing: ", route->latest.failed_all ? "all" : "some");
         const char *key = route->worst->key;
         const char *backend = key + flow_key_prefix(key, 2) + 1;
         mem_free(route->backend);

@@ -26,6 +26,7 @@ enum {
     LISTED_MAX = 16,
     ROUTES_READ_MAX = 16,
     STARTING_MS = 5 * 60 * 1000,
+    RECENT_MS = 30000,
     TICK_MS = 1000,
 };
 
@@ -35,6 +36,7 @@ struct sick_endpoints {
     struct verdicts *verdicts;
     struct reconnects *reconnects;
     json_t *found;    /* Backend -> a set of IP addresses with ports */
+    json_t *recent;   /* Backend -> its own id or an endpoint's -> when that problem is forgotten */
     uint32_t hold_ms; /* the time in which each Backend has a turn; 0: each has one in every tick */
     uint32_t own_faults; /* enum fitness_fault */
 };
@@ -70,7 +72,8 @@ struct sick_endpoints *sick_endpoints_new(struct control *control, struct verdic
                                     .routing = control->routing,
                                     .verdicts = verdicts,
                                     .reconnects = reconnects_new(control->routing, &control->loop),
-                                    .found = json_object()};
+                                    .found = json_object(),
+                                    .recent = json_object()};
     return sick;
 }
 
@@ -78,6 +81,7 @@ void sick_endpoints_free(struct sick_endpoints *sick)
 {
     reconnects_free(sick->reconnects);
     json_decref(sick->found);
+    json_decref(sick->recent);
     mem_free(sick);
 }
 
@@ -231,6 +235,64 @@ static void examine_endpoint(const struct sick_endpoints *sick, const struct end
     }
 }
 
+/* ---- recent problems ---- */
+
+static void remember(const struct sick_endpoints *sick, const char *backend, const char *id)
+{
+    uint64_t until_ms = time_mono_ms() + sick->hold_ms + RECENT_MS;
+    (void)json_object_set_new(value_child(sick->recent, backend), id,
+                              json_integer((json_int_t)until_ms));
+}
+
+static void forget_old(const struct sick_endpoints *sick, uint64_t now_ms)
+{
+    const char *backend, *id;
+    json_t *ids, *until_ms;
+    void *next_backend, *next_id;
+    json_object_foreach_safe(sick->recent, next_backend, backend, ids)
+    {
+        json_object_foreach_safe(ids, next_id, id, until_ms)
+        {
+            if (now_ms >= (uint64_t)json_integer_value(until_ms)) {
+                (void)json_object_del(ids, id);
+            }
+        }
+        if (json_object_size(ids) == 0) {
+            (void)json_object_del(sick->recent, backend);
+        }
+    }
+}
+
+void sick_endpoints_keep(const struct sick_endpoints *sick, const char *backend,
+                         const struct client_sample *clients, struct findings *findings)
+{
+    json_t *ids = json_object_get(sick->recent, backend), *until_ms;
+    const char *id;
+    json_object_foreach(ids, id, until_ms)
+    {
+        char subject[OBJECT_ID_MAX + 1];
+        struct problem_finding finding = {.code = PROBLEM_BackendDegraded,
+                                          .kind = "Backend",
+                                          .subject = backend,
+                                          .severity = SEVERITY_WARNING,
+                                          .clients = clients,
+                                          .is_covered = true};
+        if (strcmp(id, backend) != 0) {
+            const struct endpoint_node *node = endpoint_find(sick->routing, id);
+            if (node == NULL || !is_in_use(node)) {
+                continue;
+            }
+            finding.code = PROBLEM_EndpointFailing;
+            finding.kind = "Endpoint";
+            finding.subject = status_endpoint_subject(id, subject);
+            finding.backend = strchr(backend, '/') + 1;
+        }
+        findings_add(findings, &finding, "all requests of a route fail at Backend %s",
+                     strchr(backend, '/') + 1);
+        (void)json_integer_set(until_ms, (json_int_t)(time_mono_ms() + RECENT_MS));
+    }
+}
+
 /* ---- one Backend ---- */
 
 static bool read_stickiness(void *arg, const struct route *route)
@@ -311,6 +373,10 @@ static void report_backend(struct sick_endpoints *sick, const struct pool *pool,
                      name, describe_rest(all));
         (void)json_object_set_new(addresses, endpoint_addr_format(&symptom->addr, address),
                                   json_true());
+        if (!symptom->is_notice && (symptom->code == PROBLEM_EndpointHanging ||
+                                    symptom->code == PROBLEM_EndpointFailing)) {
+            remember(sick, pool->name, is_summed ? pool->name : symptom->node->id);
+        }
     }
     if (is_summed) {
         const struct problem_finding finding = {
@@ -370,5 +436,6 @@ void sick_endpoints_find(struct sick_endpoints *sick, struct findings *findings)
         }
     }
     sick->hold_ms = done < size ? (uint32_t)(2 * size / done + 2) * TICK_MS : 0;
+    forget_old(sick, time_mono_ms());
     reconnects_tick(sick->reconnects, time_mono_ms());
 }

@@ -19,7 +19,13 @@ void sick_endpoints_free(struct sick_endpoints *sick);
 
 void sick_endpoints_find(struct sick_endpoints *sick, struct findings *findings);
 
-/* Whether the last call found a sick endpoint in this Backend. */
+/* Call it while all requests fail at the Backend. No endpoint is then worse than its peers, so this
+ * continues their recent problems as covered ones, whose incidents stay open. `clients` is as in
+ * struct problem_finding. */
+void sick_endpoints_keep(const struct sick_endpoints *sick, const char *backend,
+                         const struct client_sample *clients, struct findings *findings);
+
+/* Whether the last call of sick_endpoints_find found a sick endpoint in this Backend. */
 bool sick_endpoints_in(const struct sick_endpoints *sick, const char *backend);
 /* The same for one IP address and port of the Backend. */
 bool sick_endpoint_at(const struct sick_endpoints *sick, const char *backend, const char *address);

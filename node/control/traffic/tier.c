@@ -105,6 +105,7 @@ struct tier {
     struct verdicts *verdicts;
     struct socket_reports *sockets;
     struct sick_endpoints *sick; /* NULL once the node stops */
+    struct outage_check outage;
     struct refusing_route *refusing;
     struct refused_handshakes *handshakes;
     struct jobs merges;
@@ -206,7 +207,7 @@ static void tier_problems(void *self, struct findings *findings)
     }
     sick_endpoints_find(tier->sick, findings);
     failures_each(tier->failing, failure_add_problem,
-                  &(struct failure_context){routing, tier->sick, findings});
+                  &(struct failure_context){routing, tier->sick, findings, tier->outage});
     refusals_find(&tier->refusing, findings);
     refused_handshakes_find(tier->handshakes, findings);
     if (!gossip_clock_is_unfit(tier->control->core)) {
@@ -214,6 +215,11 @@ static void tier_problems(void *self, struct findings *findings)
         certs_find_problems(routing, now_s, findings);
         tls_watch_find_problems(routing, now_s, findings);
     }
+}
+
+void tier_set_outage_check(struct tier *tier, struct outage_check check)
+{
+    tier->outage = check;
 }
 
 static void tier_object_changed(void *self, const struct objects_change *change)

@@ -8,6 +8,7 @@
 #include "node/base/errors.h"
 #include "node/control/routing/routing.h"
 #include "node/control/traffic/meter.h"
+#include "node/control/traffic/outage_check.h"
 #include "node/control/traffic/reports.h"
 #include "node/proxy/api/proxy_flows.h"
 
@@ -38,6 +39,7 @@ struct route_failure {
     char *key; /* of the flow with the most errors */
     struct flow_failure failure;
     unsigned percent;  /* of the route's requests */
+    bool failed_all;   /* in the last window that had requests */
     bool is_unchecked; /* most of them did not fail, but bypassed the WAF */
     struct client_sample clients;
 };
@@ -52,6 +54,7 @@ struct failure_context {
     const struct routing *routing;
     const struct sick_endpoints *sick;
     struct findings *findings;
+    struct outage_check outage;
 };
 
 /* A visitor for failures_each, with a struct failure_context. */

@@ -1,0 +1,108 @@
+"""When all requests of a Route fail and its clients are few, the node's own request decides about the alert."""
+
+import time
+
+import pytest
+
+from support import client
+from support.alerts import Receiver, await_incident, incidents, set_alerts
+from support.api import apply, backend, route
+from support.client import Load
+from support.cluster import Cluster
+from support.problems import await_problem, problems, subject_of
+from support.wait import until
+
+ROUND_S = 10
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    """The first node owns all routes, and the second forwards to it."""
+    made = Cluster(tmp_path_factory.mktemp("outages"), 2, workers=1).start()
+    apply(made, {"kind": "Node", "metadata": {"name": made[0].name, "labels": {"edge": "yes"}}, "spec": {}},
+          {"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": "edge"}})
+    yield made
+    made.stop()
+
+
+@pytest.fixture
+def receiver(cluster):
+    with Receiver() as made:
+        set_alerts(cluster[0], made.webhook("chat"))
+        yield made
+
+
+def deploy(cluster, space, *origins, **spec):
+    apply(cluster, backend("app", *(origin.address for origin in origins), namespace=space, **spec),
+          route("web", f"{space}.test", "app", namespace=space))
+    return f"{space}.test"
+
+
+def probes(*origins):
+    """The method and path of the node's own requests."""
+    return [(method, path) for origin in origins for method, path, headers, _ in list(origin.requests)
+            if headers.get("User-Agent", "").startswith("skein/")]
+
+
+def states(receiver, subject):
+    return [state for _, state in receiver.told("chat", subject)]
+
+
+def test_one_client_cannot_page_and_without_a_webhook_nothing_is_sent(cluster, receiver, unique, make_origin):
+    node, subject = cluster[0], f"{unique}/app"
+    *origins, checked = [make_origin(name, status=lambda path: 500 if path == "/bug" else 200) for name in "abcdef"]
+    check = {"type": "Http", "path": "/healthz", "interval": "1h"}
+    hosts = deploy(cluster, unique, *origins), deploy(cluster, f"{unique}-c", checked, healthCheck=check)
+
+    def fail():
+        for host in hosts:
+            client.request(node.http_port, "POST", "/bug", headers={"Host": host})
+        listed = [one for one in problems(node) if subject_of(one).startswith(unique)]
+        if any(one["severity"] != "Notice" for one in listed):
+            pytest.fail(f"one client has caused {listed}")
+        return [one["message"] for one in listed if subject_of(one) == subject]
+
+    set_alerts(node)
+    seen = []
+    until(lambda: seen.extend(fail()) or len(seen) >= 12, "the notice has lasted", 60, pause=0.25)
+    assert not probes(*origins)
+
+    began = time.monotonic()
+    set_alerts(node, receiver.webhook("chat"))
+    until(lambda: "own request succeeds, so no alert" in "".join(fail()) and len(probes(*origins)) >= 6,
+          "two rounds have passed", 60, pause=0.25)
+    assert len(probes(*origins)) <= 3 * (1 + (time.monotonic() - began) // ROUND_S)
+    assert set(probes(*origins)) == {("GET", "/")} and set(probes(checked)) <= {("GET", "/healthz")}
+    assert not incidents(node, subject) and not receiver.got("chat")
+
+
+def test_an_outage_with_one_client_is_sent_and_resolved(cluster, receiver, unique, make_origin):
+    """The client uses the node that is no owner. With passiveCheck, ejections are the only other problems."""
+    sole, *pair = origins = [make_origin(name, status=lambda _: 500) for name in "abc"]
+    hosts = deploy(cluster, unique, sole), deploy(cluster, f"{unique}-p", *pair, passiveCheck={})
+    subjects = f"{unique}/{sole.address}", f"{unique}-p/app"
+    port = cluster[1].http_port
+    with Load([port], hosts[0], clients=1, pause=0.2), Load([port], hosts[1], clients=1, pause=0.2):
+        for code, subject in zip(("EndpointFailing", "TrafficFailing"), subjects):
+            await_problem(cluster[1], code, subject, "the node's own request fails too", severity="Critical",
+                          nodes=[cluster[0].name])
+            until(lambda own=subject: states(receiver, own) == ["Open"], "the webhook has the outage", 60)
+        assert len(probes(sole)) >= 2
+        for origin in origins:
+            origin.status = lambda _: 200
+        until(lambda: all(states(receiver, one) == ["Open", "Resolved"] for one in subjects), "both are resolved", 90)
+
+
+def test_an_incident_stays_open_when_the_other_endpoint_fails_too(cluster, receiver, unique, make_origin):
+    first, second = make_origin("first", status=lambda _: 500), make_origin("second")
+    host, subject = deploy(cluster, unique, first, second), f"{unique}/{first.address}"
+    # The endpoint's problem pauses until 5 s have had only failures, and the confirmation takes longer than this.
+    set_alerts(cluster[0], receiver.webhook("chat"), closeAfter="10s")
+    with Load([cluster[0].http_port], host, clients=2, pause=0.1):
+        await_incident(cluster[0], subject)
+        second.status = first.status
+        until(lambda: any(one["severity"] == "Critical" for one in incidents(cluster[0], f"{unique}/app")),
+              "the outage is a critical incident", 90)
+        assert states(receiver, subject) == ["Open"]
+        first.status = second.status = lambda _: 200
+        until(lambda: states(receiver, subject) == ["Open", "Resolved"], "the repair ends the incident", 90)
