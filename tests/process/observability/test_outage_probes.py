@@ -19,8 +19,9 @@ ROUND_S = 10
 def cluster(tmp_path_factory):
     """The first node owns all routes, and the second forwards to it."""
     made = Cluster(tmp_path_factory.mktemp("outages"), 2, workers=1).start()
-    apply(made, {"kind": "Node", "metadata": {"name": made[0].name, "labels": {"edge": "yes"}}, "spec": {}},
+    apply(made, {"kind": "Node", "metadata": {"name": made[0].name}, "spec": {"labels": {"edge": "yes"}}},
           {"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": "edge"}})
+    until(lambda: all(node.api.metric("skein_owner_members") == 2 for node in made), "the nodes agree", 30)
     yield made
     made.stop()
 
@@ -90,7 +91,7 @@ def test_an_outage_with_one_client_is_sent_and_resolved(cluster, receiver, uniqu
         assert len(probes(sole)) >= 2
         for origin in origins:
             origin.status = lambda _: 200
-        until(lambda: all(states(receiver, one) == ["Open", "Resolved"] for one in subjects), "both are resolved", 90)
+        until(lambda: all(states(receiver, one) == ["Open", "Closed"] for one in subjects), "both are resolved", 90)
 
 
 def test_an_incident_stays_open_when_the_other_endpoint_fails_too(cluster, receiver, unique, make_origin):
@@ -103,6 +104,6 @@ def test_an_incident_stays_open_when_the_other_endpoint_fails_too(cluster, recei
         second.status = first.status
         until(lambda: any(one["severity"] == "Critical" for one in incidents(cluster[0], f"{unique}/app")),
               "the outage is a critical incident", 90)
-        assert states(receiver, subject) == ["Open"]
+        assert [one["state"] for one in incidents(cluster[0], subject)] == ["Open"]
         first.status = second.status = lambda _: 200
-        until(lambda: states(receiver, subject) == ["Open", "Resolved"], "the repair ends the incident", 90)
+        until(lambda: states(receiver, subject) == ["Open", "Closed"], "the repair ends the incident", 90)
