@@ -289,7 +289,7 @@ void sick_endpoints_keep(const struct sick_endpoints *sick, const char *backend,
         }
         findings_add(findings, &finding, "all requests of a route fail at Backend %s",
                      strchr(backend, '/') + 1);
-        (void)json_integer_set(until_ms, (json_int_t)(time_mono_ms() + RECENT_MS));
+        (void)json_integer_set(until_ms, (json_int_t)time_mono_ms() + RECENT_MS);
     }
 }
 
