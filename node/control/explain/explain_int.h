@@ -73,6 +73,7 @@ struct explanation {
     size_t ready;          /* endpoints that take requests, over all targets with a weight */
     size_t fallback_ready; /* the same for the route's fallback Backend */
     bool fallback_is_up;   /* it has a healthy endpoint, so it is preferred to panic mode */
+    int status_if_empty;   /* connectFailureStatus of the Backend that is tried last, or 0 */
 };
 
 void explain_step(struct explanation *explanation, const char *fmt, ...) PRINTF_LIKE(2, 3);

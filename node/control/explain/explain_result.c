@@ -229,6 +229,12 @@ static size_t put_backend(struct explanation *explanation, const struct object *
     return ready;
 }
 
+static int status_if_empty(const struct pool *pool)
+{
+    const Skein__BackendSpec *spec = pool != NULL ? pool_spec(pool) : NULL;
+    return spec != NULL ? (int)spec->connect_failure_status : 0;
+}
+
 /* Returns the entry for the route's fallback, or NULL. `pools` are those of its services. */
 static json_t *put_fallback(struct explanation *explanation, const struct object *route,
                             struct pool *const *pools)
@@ -243,6 +249,7 @@ static json_t *put_fallback(struct explanation *explanation, const struct object
         if (services.targets[i]->backend == spec->fallback->backend) {
             json_t *json = json_pack("{s:b, s:i, s:i}", "fallback", 1, "weight", 0, "percent", 0);
             explanation->fallback_ready = put_backend(explanation, route, json, pools[i]);
+            explanation->status_if_empty = status_if_empty(pools[i]);
             explanation->fallback_is_up = explanation->fallback_ready != 0 &&
                                           has_healthy_endpoint(explanation->routing, pools[i]);
             return json;
@@ -257,6 +264,7 @@ size_t explain_backends(struct explanation *explanation, const struct object *ro
     json_t *list = json_array();
     json_t *fallback = put_fallback(explanation, route, pools + count);
     uint64_t total = 0;
+    uint32_t heaviest = 0;
     for (size_t i = 0; i < count; i++) {
         total += compile_weight(to[i]->has_weight, to[i]->weight);
     }
@@ -276,6 +284,10 @@ size_t explain_backends(struct explanation *explanation, const struct object *ro
         json_t *json = json_object();
         size_t ready = put_backend(explanation, route, json, pools[i]);
         explanation->ready += weight > 0 ? ready : 0;
+        if (fallback == NULL && weight > heaviest) {
+            heaviest = weight;
+            explanation->status_if_empty = status_if_empty(pools[i]);
+        }
         (void)json_object_set_new(json, "weight", json_integer(weight));
         (void)json_object_set_new(json, "percent",
                                   json_integer(total > 0 ? (json_int_t)(weight * 100 / total) : 0));
@@ -340,7 +352,9 @@ void explain_outcome(struct explanation *explanation, const struct question *que
         explanation->ready = explanation->fallback_ready;
         explain_served(explanation, "the request falls back", way);
     } else if (explanation->ready == 0) {
-        explain_result(explanation, 503, "503: no endpoint of the route's backends is ready");
+        int status = explanation->status_if_empty != 0 ? explanation->status_if_empty : 503;
+        explain_result(explanation, status, "%d: no endpoint of the route's backends is ready",
+                       status);
     } else {
         explain_binding(explanation, question, route);
         explain_served(explanation, "the request goes", way);

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.api import route
+from support.api import backend, route
 from support.failing_endpoint import FailingEndpoint
 from support.site import Site
 from support.wait import until
@@ -46,3 +46,14 @@ def test_a_request_moves_after_the_wait_and_then_fails(site):
 def test_the_two_waits_exclude_each_other(site):
     with pytest.raises(AssertionError, match="together with waitForEndpoint"):
         publish(site, "both", waitForRestart="1s", waitForEndpoint="1s")
+
+
+@pytest.mark.parametrize("own, fallback", [(502, None), (504, 0), (0, 502), (502, 504), (0, None)])
+def test_explain_names_the_status_of_a_backend_without_endpoints(site, own, fallback):
+    name = f"empty-{own}-{fallback}".lower()
+    site.apply(*(backend(f"{name}{end}", **({"connectFailureStatus": status} if status else {}))
+                 for end, status in (("", own), ("-spare", fallback))),
+               route(name, f"{name}.test", name,
+                     **({} if fallback is None else {"fallback": {"backend": f"{name}-spare"}})))
+    explained = site.api.call("POST", "/v1/explain", {"url": f"http://{name}.test/"}, expect=200).json()
+    assert explained["status"] == site.owner.get(f"{name}.test").status
