@@ -84,7 +84,11 @@ def test_the_values_of_0_5_keep_all_names_and_specs(old_chart, values):
                 del spec["template"]["metadata"]["labels"]["app.kubernetes.io/version"]
         return found
 
-    assert specs(CHART) == specs(old_chart)
+    current = specs(CHART)
+    # The spare ports correct a controller that stayed with a dead node.
+    del current["Service", "skein-admin"]["ports"][1:]
+    del current["Deployment", "skein-controller"]["template"]["spec"]["containers"][0]["args"][1:5]
+    assert current == specs(old_chart)
 
 
 @pytest.mark.smoke

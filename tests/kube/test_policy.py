@@ -121,25 +121,28 @@ def test_every_kind_of_target_is_protected_and_closes_without_its_secret(site):
     site.wait(site.apply(policy(site.ns, "typo", *absent, route=OFFICE)), Accepted=NOT_FOUND)
 
 
-def test_the_hash_of_a_secret_depends_on_the_controllers_token(kube, pods, tmp_path):
+def test_the_hash_of_a_secret_depends_on_the_controllers_token(site, tmp_path):
     """A viewer reads that hash, and must not be able to compute it from a guessed password."""
-    for site in open_site(kube, pods, tmp_path, "hashes"):
-        node, first = site.tier[0], site.tier.controller
-        site.apply(secret(site.ns, "users", list="ann:{PLAIN}pw"), policy(site.ns, "login", "Route/web", route=basic()),
-                   route(site.ns, "web", "hash.test", "p0"))
-        site.expect({"hash.test/": "p0"}, **ANN)
-        hashes = []
-        for name in ("one", "two"):
-            (tmp_path / name).write_text(node.ctl("token", "create", "--role", "admin", "--wait", name).stdout)
+    node, usual, hashes = site.tier[0], site.tier.controller, []
+    site.apply(secret(site.ns, "users", list="ann:{PLAIN}pw"), policy(site.ns, "login", "Route/web", route=basic()),
+               route(site.ns, "web", "hash.test", "p0"))
+    site.expect({"hash.test/": 401})
+    for name in ("one", "two"):
+        (tmp_path / name).write_text(node.ctl("token", "create", "--role", "admin", "--ack", "all", name).stdout)
+    usual.stop()
+    try:
         for name in ("one", "one", "two"):
-            site.tier.controller.stop()
-            site.tier.controller = lab.Controller(kube.folder, *first.flags, "--token-file", tmp_path / name)
-            site.tier.controller.start().wait_synced()
+            controller = lab.Controller(site.kube.folder, *usual.flags, "--token-file", tmp_path / name)
+            try:
+                controller.start().wait_synced()
+            finally:
+                controller.stop()
             hashes.append({item["metadata"]["annotations"]["skein.dev/hash"]
                            for item in node.api.list("routes", f"?namespace={site.ns}")})
-        assert hashes[0] and hashes[0] == hashes[1] and not hashes[1] & hashes[2]
-        site.expect({"hash.test/": "p0"}, **ANN)
-        site.clear()
+    finally:
+        usual.start().wait_synced()
+    assert hashes[0] and hashes[0] == hashes[1] and not hashes[1] & hashes[2]
+    site.expect({"hash.test/": "p0"}, **ANN)
 
 
 @pytest.fixture
