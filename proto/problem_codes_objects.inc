@@ -12,7 +12,8 @@ X(NodeDrained, NodeDrained, NOTICE, PROBLEM_ON_REQUEST, "A node is drained.",
   "Run `skeinctl undrain NODE` when its maintenance is over.")
 X(NodeUnavailable, NodeDrained, NOTICE, PROBLEM_ON_REQUEST,
   "A member is not ready or does not respond, for example during a restart.",
-  "Wait for it, or read its state with `skeinctl cluster`.")
+  "Wait for it, or read its state with `skeinctl cluster`. A node that was scaled away is "
+  "forgotten after a day, or with `skeinctl forget`.")
 X(ObjectImpaired, NotAdmitted, NOTICE, PROBLEM_ON_REQUEST,
   "The status of an object reports a fault that no other problem explains.",
   "Read the status with `skeinctl describe KIND NAME`, and repair what it names.")
