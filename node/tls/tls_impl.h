@@ -73,6 +73,11 @@ MUST_CHECK int tls_engine_wrap(SSL *ssl, enum tls_role role, BIO *bio, struct bu
 struct tls_session *tls_engine_session(struct tls_engine *eng);
 SSL *tls_engine_ssl(const struct tls_engine *eng);
 
+/* A shared value by which a thread's cached context learns that its policy has been freed. */
+struct tls_policy_life {
+    atomic_bool is_over;
+};
+
 /* Texts in OpenSSL's own forms. */
 /* The policy, its PEM texts and that of a target are shared values. */
 struct tls_policy {
@@ -89,6 +94,7 @@ struct tls_policy {
     struct tls_policy *base;  /* with crls: the policy that owns the texts */
     int verify_depth;         /* -1: no limit */
     uint8_t digest[TLS_DIGEST_BYTES];
+    struct tls_policy_life *life;
 };
 
 struct tls_target {

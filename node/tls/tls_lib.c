@@ -10,6 +10,7 @@
 #include "node/base/hashtable.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/shared_value.h"
 #include "node/tls/tls_err.h"
 #include "node/tls/tls_host.h"
 #include "node/tls/tls_lib_int.h"
@@ -50,6 +51,7 @@ static void item_free(struct tls_cache *cache, struct tls_item *item)
     DL_DELETE(cache->order, item);
     cache->count--;
     SSL_CTX_free(item->ctx);
+    shared_unref(item->life);
     for (size_t i = 0; i < item->pair_count; i++) {
         tls_parsed_clear(&item->pairs[i]);
     }
@@ -156,6 +158,17 @@ bool tls_lib_attach_cert(SSL *ssl)
     return good;
 }
 
+/* Each new CRL gives a new context, and the earlier ones would keep their lists in memory. */
+static void drop_unused_servers(struct tls_cache *cache)
+{
+    for (struct tls_item *item = cache->order, *next = NULL; item != NULL; item = next) {
+        next = item->next;
+        if (item->life->is_over) {
+            item_free(cache, item);
+        }
+    }
+}
+
 SSL_CTX *tls_lib_server(struct tls_lib *lib, const struct tls_policy *policy, bool is_quic)
 {
     uint8_t digest[TLS_DIGEST_BYTES];
@@ -167,8 +180,13 @@ SSL_CTX *tls_lib_server(struct tls_lib *lib, const struct tls_policy *policy, bo
         if (ctx == NULL) {
             return NULL;
         }
+        drop_unused_servers(&lib->servers);
         server = cache_add(&lib->servers, digest, TLS_DIGEST_BYTES);
         server->ctx = ctx;
+    }
+    if (server->life == NULL || server->life->is_over) {
+        shared_unref(server->life);
+        server->life = shared_ref(policy->life);
     }
     return server->ctx;
 }

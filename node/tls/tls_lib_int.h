@@ -19,6 +19,7 @@ enum { TICKET_DERIVED_MAX = 256 };
 struct tls_item {
     uint8_t key[TLS_DIGEST_BYTES];
     SSL_CTX *ctx;
+    struct tls_policy_life *life; /* of a server's context: that of a policy that has used it */
     size_t pair_count;
     struct tls_parsed pairs[TLS_CERT_PAIRS_MAX];
     struct tls_item *prev; /* utlist: by last use */

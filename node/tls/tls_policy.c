@@ -301,6 +301,8 @@ static int share_pem(struct pem_type *type, const char *pem, char **ret_text, st
 static void policy_deinit(void *value)
 {
     struct tls_policy *policy = value;
+    policy->life->is_over = true;
+    shared_unref(policy->life);
     if (policy->base != NULL) {
         shared_unref(policy->base);
         shared_unref(policy->crls);
@@ -315,6 +317,7 @@ static void policy_deinit(void *value)
 }
 
 static struct shared_type policies = {.deinit = policy_deinit};
+static struct shared_type lives;
 
 /* Returns a policy that is not published. `ca` and `crl` come from share_pem. */
 static int make_policy(const struct tls_policy_spec *spec, char *ca, char *crl,
@@ -327,6 +330,7 @@ static int make_policy(const struct tls_policy_spec *spec, char *ca, char *crl,
         return tls_err_take(err, RC_NO_MEMORY, "no TLS context");
     }
     struct tls_policy *policy = shared_new(&policies, sizeof(*policy));
+    policy->life = shared_new(&lives, sizeof(*policy->life));
     int rc = set_lists(policy, spec, probe, err);
     SSL_CTX_free(probe);
     if (rc != RC_OK) {
@@ -432,6 +436,7 @@ struct tls_policy *tls_policy_with_crls(struct tls_policy *policy, struct tls_cr
     ASSERT(policy->client_auth != TLS_CLIENT_AUTH_OFF);
     result = shared_new(&policies, sizeof(*result));
     *result = *policy;
+    result->life = shared_new(&lives, sizeof(*result->life));
     result->base = shared_ref(policy);
     result->crls = shared_ref(crls);
     result->client_crl = NULL;

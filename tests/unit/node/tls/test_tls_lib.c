@@ -738,6 +738,26 @@ static void test_caches_are_bounded(void **state)
     end(&stage);
 }
 
+static void test_the_context_of_a_freed_policy_goes_with_the_next_new_one(void **state)
+{
+    (void)state;
+    struct stage stage;
+    begin(&stage);
+    struct tls_lib *lib = stage.nodes[0];
+    const SSL_CTX *kept = tls_lib_server(lib, stage.asking, false);
+    for (uint32_t depth = 1; depth <= 5; depth++) {
+        const struct tls_policy_spec spec = {
+            .client_auth = TLS_CLIENT_AUTH_REQUIRED, .client_ca = stage.ca, .verify_depth = &depth};
+        struct tls_policy *policy = NULL;
+        assert_int_equal(tls_policy_new(&spec, &policy, NULL), RC_OK);
+        assert_non_null(tls_lib_server(lib, policy, false));
+        assert_int_equal(lib->servers.count, 2);
+        tls_policy_unref(policy);
+    }
+    assert_ptr_equal(tls_lib_server(lib, stage.asking, false), kept);
+    end(&stage);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -756,6 +776,7 @@ int main(void)
         cmocka_unit_test(test_resumption_parses_no_certificate),
         cmocka_unit_test(test_an_unusable_certificate_is_an_internal_failure),
         cmocka_unit_test(test_caches_are_bounded),
+        cmocka_unit_test(test_the_context_of_a_freed_policy_goes_with_the_next_new_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
