@@ -3,6 +3,7 @@
 A killed node may own any host, so a round accepts failures until its deadline.
 """
 
+import http.client
 import itertools
 import time
 
@@ -14,7 +15,7 @@ import jwt
 from support import x509
 from support.acme_ca import Ca
 from support.acme_nodes import handshake, validate_at
-from support.alerts import Fault, Receiver
+from support.alerts import Fault, Receiver, incidents
 from support.api import backend, route
 from support.cluster import skeinctl
 from support.docker_agent import Agent, Engine, traefik
@@ -31,8 +32,13 @@ def eventually(check, what):
 
 
 def await_origin(site, host, origin):
-    eventually(lambda: all(node.get(host).text.strip() == origin.name for node in site.steady),
-               f"{host} reaches {origin.name}")
+    def is_reached():
+        try:
+            return all(node.get(host).text.strip() == origin.name for node in site.steady)
+        except http.client.HTTPException:  # its owner was killed
+            return False
+
+    eventually(is_reached, f"{host} reaches {origin.name}")
 
 
 class Feature:
@@ -51,7 +57,7 @@ class OnDemandTls(Feature):
         self.site, self.ca, self.name, self.numbers = site, Ca(site.folder / "ca", site), None, itertools.count()
         self.ask = site.closing(Origin("ask", status=lambda path: 200 if path.endswith(f"={self.name}") else 404))
         validate_at(self.ca, site.owner)
-        self.settings = {"acme": {**self.ca.settings, "retryInterval": "1s"}}
+        self.settings = {"acme": {**self.ca.settings, "retryInterval": "1s", "namespaceOrders": 10000}}
 
     def objects(self):
         tls = {"termination": "Edge", "onDemand": {"ask": {"backend": "ask", "path": "/"}}}
@@ -110,20 +116,22 @@ class Alerts(Feature):
         self.receiver, self.fault = site.enter_context(Receiver()), site.enter_context(Fault(site.owner))
         self.settings = {"alerts": {"openAfter": "1s", "closeAfter": "3s", "webhooks": [self.receiver.webhook("ops")],
                                     "heartbeat": {"url": f"{self.receiver.url}/heartbeat", "interval": "10s"}}}
-        self.incidents = [("EndpointDown", self.fault.subject)]
+        self.node, self.incidents = site.owner, [("EndpointDown", self.fault.subject)]
 
-    def _await(self, state):
-        eventually(lambda: state in dict(self.receiver.told("ops", self.fault.subject)).values(),
-                   f"the webhook hears {state}")
+    def _told(self, state):
+        return {number for number, told in self.receiver.told("ops", self.fault.subject) if told == state}
+
+    def _open(self):
+        return {item["id"] for item in incidents(self.node, self.fault.subject) if item["state"] == "Open"}
 
     def round(self, _):
-        self.receiver.accepted.clear()
         self.fault.begin()
         try:
-            self._await("Open")
+            opened = eventually(lambda: self._open() & self._told("Open"), "the webhook hears of the open incident")
         finally:
             self.fault.end()
-        self._await("Closed")
+        eventually(lambda: not self._open() and opened & self._told("Closed"), "the webhook hears of its end")
+        del self.receiver.accepted[:-50]
 
 
 class DnsAnswers(Feature):
