@@ -21,6 +21,7 @@ function content(size, seed) {
 }
 
 const pages = {
+  "": (request, response) => send(response, 200, "home"), // for a node that confirms an outage
   file(request, response, body, size, seed, framing, lifetime) {
     const headers = { "cache-control": `public, max-age=${lifetime}`, etag: `"${size}"` };
     if (framing === "chunked" || request.headers["if-none-match"] === headers.etag) {
