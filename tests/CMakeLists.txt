@@ -68,9 +68,9 @@ foreach(file ${unit_tests})
   add_dependencies(small_tests ${name})
   add_test(NAME ${name} COMMAND ${name})
   set_tests_properties(${name} PROPERTIES TIMEOUT 300) # for what hangs; a busy machine is slow
-  # These have no threads. The four single programs are simulations that are slow under TSan.
+  # These have no threads. The single programs are simulations that are slow under TSan.
   if(NOT unit MATCHES "^(proto|gossip_core|node_http|node_place|admin_import)$"
-      AND NOT stem MATCHES "^test_(claim|cluster_rates|endpoint_lists|tickets_core)$")
+      AND NOT stem MATCHES "^test_(balance_rival|claim|cluster_rates|endpoint_lists|tickets_core)$")
     add_dependencies(threaded_tests ${name})
     set_tests_properties(${name} PROPERTIES LABELS threaded)
   endif()
