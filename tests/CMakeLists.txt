@@ -70,7 +70,7 @@ foreach(file ${unit_tests})
   set_tests_properties(${name} PROPERTIES TIMEOUT 300) # for what hangs; a busy machine is slow
   # These have no threads. The single programs are simulations that are slow under TSan.
   if(NOT unit MATCHES "^(proto|gossip_core|node_http|node_place|admin_import)$"
-      AND NOT stem MATCHES "^test_(balance_rival|claim|cluster_rates|endpoint_lists|tickets_core)$")
+      AND NOT stem MATCHES "^test_(balance_rival|claim|cluster_rates|endpoint_lists|share_review|tickets_core)$")
     add_dependencies(threaded_tests ${name})
     set_tests_properties(${name} PROPERTIES LABELS threaded)
   endif()
