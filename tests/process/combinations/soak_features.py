@@ -171,7 +171,12 @@ class Deployments(Feature):
 
 
 class Containers(Feature):
-    """The agent follows containers, each of which has a new router and host."""
+    """The agent follows containers, each of which has a new name and host.
+
+    The names of the routers repeat, because a node keeps the traffic history of up to 1,024 routes for an hour.
+    """
+
+    ROUTERS = 8
 
     def __init__(self, site):
         self.site, self.numbers = site, itertools.count()
@@ -182,8 +187,9 @@ class Containers(Feature):
         site.callback(agent.stop)
 
     def round(self, _):
-        name = f"web{next(self.numbers)}x"
-        container = self.engine.run(name, traefik(name, f"Host(`{name}.test`)"), self.origin.port)
+        number = next(self.numbers)
+        name, router = f"web{number}x", f"router{number % self.ROUTERS}x"
+        container = self.engine.run(name, traefik(router, f"Host(`{name}.test`)"), self.origin.port)
         try:
             await_origin(self.site, f"{name}.test", self.origin)
         finally:
