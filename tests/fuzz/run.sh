@@ -4,7 +4,7 @@
 #
 #   memcheck  replays each corpus under valgrind, which also checks the distribution's libraries
 #   fuzz      runs each target of the fuzz preset for 300 CPU seconds if a client or stranger
-#             reaches it (see README.md), and otherwise for 60
+#             reaches it (see README.md), and otherwise for 60; the stateful one runs for 1,800
 #   keep      merges the inputs of that campaign into each corpus, and minimizes it (see keep.py)
 #   coverage  replays each corpus and the inputs of a campaign in a build of the cov preset, and
 #             prints the line coverage of the parsers
@@ -37,7 +37,7 @@ coverage() {
 
 default_seconds() {
     awk -F '|' -v name="\`$1\`" 'index($5, name) && tolower($2) ~ /client|stranger/ { exposed = 1 }
-        END { print exposed ? 300 : 60 }' "$here/README.md"
+        END { print name == "`scenario`" ? 1800 : exposed ? 300 : 60 }' "$here/README.md"
 }
 
 # watch_process PID TICKS: returns 0 when the process has exited, and 1 when it has used TICKS of CPU

@@ -21,7 +21,7 @@ HELP = {
              "the instruction and memory gates, failover, an upgrade from the latest release, "
              "and lint of changed files",
     "ci": "adds the full sizes, TSan, all Kubernetes and browser tests, and lint of all files",
-    "long": "adds slow tests, the latest release's own tests, four CPU hours of fuzzing, valgrind, bare Debian "
+    "long": "adds slow tests, the latest release's own tests, five CPU hours of fuzzing, valgrind, bare Debian "
             "systems, a kubelet, clang, arm64, line coverage and 90 minutes of soak tests",
 }
 
