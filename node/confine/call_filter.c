@@ -98,15 +98,15 @@ static void deny_families(struct call_rules *rules, const char *call)
 {
     for (scmp_datum_t family = 0; family < AF_NETLINK; family++) {
         if (family != AF_UNIX && family != AF_INET && family != AF_INET6) {
-            deny_if(rules, call, EAFNOSUPPORT, 1, &SCMP_A0(SCMP_CMP_EQ, family));
+            deny_if(rules, call, EAFNOSUPPORT, 1, &SCMP_A0(SCMP_CMP_EQ, family, 0));
         }
     }
-    deny_if(rules, call, EAFNOSUPPORT, 1, &SCMP_A0(SCMP_CMP_GT, AF_NETLINK));
-    struct scmp_arg_cmp netlink[] = {SCMP_A0(SCMP_CMP_EQ, AF_NETLINK),
-                                     SCMP_A2(SCMP_CMP_GT, NETLINK_SOCK_DIAG)};
+    deny_if(rules, call, EAFNOSUPPORT, 1, &SCMP_A0(SCMP_CMP_GT, AF_NETLINK, 0));
+    struct scmp_arg_cmp netlink[] = {SCMP_A0(SCMP_CMP_EQ, AF_NETLINK, 0),
+                                     SCMP_A2(SCMP_CMP_GT, NETLINK_SOCK_DIAG, 0)};
     deny_if(rules, call, EPROTONOSUPPORT, 2, netlink);
     for (scmp_datum_t protocol = NETLINK_ROUTE + 1; protocol < NETLINK_SOCK_DIAG; protocol++) {
-        netlink[1] = SCMP_A2(SCMP_CMP_EQ, protocol);
+        netlink[1] = SCMP_A2(SCMP_CMP_EQ, protocol, 0);
         deny_if(rules, call, EPROTONOSUPPORT, 2, netlink);
     }
 }
@@ -124,7 +124,7 @@ static void add_rules(struct call_rules *rules, enum confine_children children)
     }
     /* The kernel lets a process lower the limits of any other with the same user, and the keeper
      * would pass them on to the programs that it starts. */
-    deny_if(rules, "prlimit64", EPERM, 1, &SCMP_A0(SCMP_CMP_NE, 0));
+    deny_if(rules, "prlimit64", EPERM, 1, &SCMP_A0(SCMP_CMP_NE, 0, 0));
     deny_children(rules, children);
 #ifndef SYS_socketcall /* which passes the arguments in memory, where a filter cannot read them */
     deny_families(rules, "socket");
