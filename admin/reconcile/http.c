@@ -16,7 +16,7 @@
 #include <stdio.h>
 
 enum { FILE_BYTES_MAX = 4 << 20, BODY_BYTES_MAX = 1 << 30, URL_SIZE = 8192, CONNECT_MS = 5000 };
-enum { RETRY_AFTER_MAX_S = 60 };
+enum { RETRY_AFTER_MAX_S = 60, KEEPALIVE_IDLE_S = 2, KEEPALIVE_INTERVAL_S = 1 };
 
 char *read_whole_file(const char *path)
 {
@@ -137,7 +137,8 @@ static void set_credentials(struct transfer *transfer, const struct remote *remo
     mem_free(current);
 }
 
-/* A request to a machine that has lost its power fails as soon as a connect to it would. */
+/* A connection to a machine that has lost its power fails as soon as a connect to it would. That
+ * includes idle ones, on each of which libcurl would otherwise repeat a failed request. */
 static int limit_retransmissions(void *arg UNUSED, curl_socket_t fd, curlsocktype type UNUSED)
 {
     const unsigned timeout_ms = CONNECT_MS;
@@ -187,6 +188,9 @@ void transfer_start(struct transfer *transfer, const struct remote *remote, cons
     curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)CONNECT_MS);
     curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, limit_retransmissions);
+    curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L);
+    curl_easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, (long)KEEPALIVE_IDLE_S);
+    curl_easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, (long)KEEPALIVE_INTERVAL_S);
     curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)timeout_ms);
     curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(easy, CURLOPT_WRITEDATA, &transfer->body);

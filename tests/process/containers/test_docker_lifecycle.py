@@ -2,12 +2,16 @@
 
 import concurrent.futures
 import os
+import re
+import subprocess
 
 import pytest
 
+from support import gossip_filter
 from support.client import Load
 from support.docker_agent import Engine, middleware, traefik
 from support.mounts import own_mounts
+from support.netns import private_network
 from support.problems import await_no_problem, await_problem
 from support.wait import until
 
@@ -185,6 +189,23 @@ def test_the_agent_changes_nodes_repairs_edits_and_needs_no_events(make_fleet, c
     fleet.node.api.delete("backends", "shop.web-shop", fleet.namespace, ack=None)
     until(lambda: fleet.objects("backends") and fleet.objects("endpoints"), "the agent writes them again")
     fleet.await_status(200)
+
+
+def longest_idle_port(node):
+    """The local port of the connection to the admin API that has sent nothing for the longest time."""
+    shown = subprocess.check_output(["ss", "-HOtni", "state", "established", f"dport = :{node.admin_port}"], text=True)
+    return max((int(ms), port) for port, ms in re.findall(r"127.0.0.1:(\d+) .* lastsnd:(\d+)", shown))[1]
+
+
+def test_the_agent_notices_a_dead_watch_without_a_request(make_fleet, make_cluster):
+    """A request would find a dead machine late, because libcurl repeats it on each idle connection."""
+    with private_network():
+        fleet = make_fleet(make_cluster(1).start())
+        fleet.machine()
+        agent, = fleet.agents
+        gossip_filter.drop(f"tcp dport {longest_idle_port(fleet.node)}")
+        until(lambda: agent.log().count("connected to Skein") == 2, "the agent connects again", 60)
+        assert "Connection timed out" in agent.log() and "the watch is silent" not in agent.log()
 
 
 def test_a_refused_token_is_retried_slowly_until_its_file_changes(fleet, tmp_path):
