@@ -119,7 +119,8 @@ static void count_window(struct failing_route **table, const struct meter *meter
 }
 
 /* Publishes a failure. Returns whether the route still counts as failing. */
-static bool evaluate(struct failing_route *route, uint64_t tick, struct reports *reports)
+static bool evaluate(struct failing_route *route, uint64_t tick, const struct verdicts *verdicts,
+                     struct reports *reports)
 {
     if (route->requests != 0) {
         route->latest.failed_all = route->errors >= route->requests;
@@ -130,6 +131,9 @@ static bool evaluate(struct failing_route *route, uint64_t tick, struct reports 
     }
     route->latest.clients = recent_clients_within(&route->clients, tick, CLIENT_TICKS);
     if (!is_failing(route)) {
+        if (route->latest.key != NULL && verdicts_endpoint_is_gone(verdicts, route->latest.key)) {
+            return false;
+        }
         /* A few successes do not show that a route's share of failures is below the threshold. */
         bool is_sparse = !route->is_endpoint && route->requests < 100 / PERCENT_MIN;
         uint64_t age = tick - route->failure_tick;
@@ -168,13 +172,14 @@ static bool evaluate(struct failing_route *route, uint64_t tick, struct reports 
 }
 
 /* Removes the routes that have recovered, or all routes if `reports` is NULL. */
-static void sweep(struct failing_route **table, uint64_t tick, struct reports *reports)
+static void sweep(struct failing_route **table, uint64_t tick, const struct verdicts *verdicts,
+                  struct reports *reports)
 {
     struct failing_route *route = *table;
     HASH_CLEAR(hh, *table);
     while (route != NULL) {
         struct failing_route *next = route->hh.next;
-        if (reports != NULL && evaluate(route, tick, reports)) {
+        if (reports != NULL && evaluate(route, tick, verdicts, reports)) {
             route->requests = route->errors = route->worst_errors = route->unchecked = 0;
             insert(table, route);
         } else {
@@ -215,7 +220,7 @@ void failures_tick(struct failing_route **table, const struct meter *meter,
     count_window(table, meter, verdicts, false);
     count_window(table, meter, verdicts, true);
     json_t *before = failing_backends(*table);
-    sweep(table, meter->tick, reports);
+    sweep(table, meter->tick, verdicts, reports);
     json_t *now = failing_backends(*table);
     const char *subject;
     json_t *cause;
@@ -258,7 +263,7 @@ void failures_outdate(struct failing_route *table, const json_t *changes)
 
 void failures_free(struct failing_route **table)
 {
-    sweep(table, 0, NULL);
+    sweep(table, 0, NULL, NULL);
 }
 
 static json_t *describe(const struct reports *reports, const char *subject)

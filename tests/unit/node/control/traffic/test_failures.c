@@ -104,6 +104,14 @@ static void the_last_error_of_a_deleted_endpoint_does_not_linger(void **state UN
     assert_string_equal(after(4, 0, 0), ""); /* only the error is left in the window */
 }
 
+/* Otherwise the endpoint that has replaced it would get the blame. */
+static void a_report_ends_with_its_endpoint_also_with_few_requests(void **state UNUSED)
+{
+    assert_string_not_equal(after(5, 1, 1), "");
+    is_gone = true;
+    assert_string_equal(after(1, 1, 0), "");
+}
+
 static void a_busy_route_is_judged_by_its_share(void **state)
 {
     (void)state;
@@ -121,6 +129,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_change_shortens_the_report, start, stop),
         cmocka_unit_test_setup_teardown(the_last_error_of_a_deleted_endpoint_does_not_linger, start,
                                         stop),
+        cmocka_unit_test_setup_teardown(a_report_ends_with_its_endpoint_also_with_few_requests,
+                                        start, stop),
         cmocka_unit_test_setup_teardown(a_busy_route_is_judged_by_its_share, start, stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
