@@ -14,6 +14,7 @@
 enum {
     BODY_BYTES_MAX = 8 << 20,
     RECORDS_MAX = 50,
+    REMEDIES_MAX = 4,            /* a text with more incidents has no remedies */
     COUNTS_BYTES = 128,          /* the line that counts the rest */
     FIRING_MS = 3600 * 1000,     /* how long an alert lasts without being repeated */
     TEST_FIRING_MS = 120 * 1000, /* longer than Alertmanager's default group_wait */
@@ -117,7 +118,7 @@ static void put_remaining(struct buf *out, const char *code)
 /* ---- text ---- */
 
 static void put_line(struct buf *out, const struct alert_message *message,
-                     const struct alert_item *item, const char *quote)
+                     const struct alert_item *item, const char *quote, bool has_remedy)
 {
     const struct incident *incident = item->incident;
     (void)buf_printf(out, "%s[%s] %s ", out->len != 0 ? "\n" : "", message->cluster,
@@ -132,10 +133,26 @@ static void put_line(struct buf *out, const struct alert_message *message,
         (void)buf_printf(out, " (%.19sZ to %.19sZ)", time_format_wall(incident->since_ms, since),
                          time_format_wall(incident->until_ms, until));
         put_remaining(out, item->remaining);
-    } else if (message->count == 1) {
+    } else if (has_remedy) {
         char remedy[PROBLEM_REMEDY_MAX];
         (void)buf_printf(out, "\n%s", incident_remedy(incident, remedy));
     }
+}
+
+/* A remedy never takes the place of an incident. */
+static bool remedies_fit(const struct alert_message *message, const char *quote)
+{
+    if (message->count > REMEDIES_MAX) {
+        return false;
+    }
+    struct buf out;
+    buf_init(&out, BODY_BYTES_MAX);
+    for (size_t i = 0; i < message->count; i++) {
+        put_line(&out, message, &message->items[i], quote, true);
+    }
+    bool fits = out.len <= ALERT_TEXT_MAX - COUNTS_BYTES;
+    buf_deinit(&out);
+    return fits;
 }
 
 /* Chat tools apply no markup between two backticks. */
@@ -144,12 +161,12 @@ static char *write_text(const struct alert_message *message, const char *quote)
     struct buf out;
     buf_init(&out, BODY_BYTES_MAX);
     size_t left_out[STAGE_CLOSED + 1] = {0};
-    bool is_full = false;
+    bool is_full = false, has_remedies = remedies_fit(message, quote);
     struct ranked_item *ranked = rank_items(message);
     for (size_t i = 0; i < message->count; i++) {
         const struct alert_item *item = ranked[i].item;
         size_t len = out.len;
-        put_line(&out, message, item, quote);
+        put_line(&out, message, item, quote, has_remedies);
         is_full |= out.len > ALERT_TEXT_MAX - COUNTS_BYTES;
         if (is_full) {
             out.data[out.len = len] = '\0';
