@@ -49,32 +49,38 @@ static bool is_plain(const char *name)
     return name[0] != '\0' && name[strspn(name, plain)] == '\0';
 }
 
-/* Returns the placeholder that `out` replaces, or NULL. */
-static const char *write_arguments(const char *kind, const char *subject, const char *backend,
-                                   char out[ARGUMENTS_MAX])
+/* Returns the placeholder of the remedy that `out` replaces, or NULL. */
+static const char *write_arguments(const char *remedy, const char *kind, const char *subject,
+                                   const char *backend, char out[ARGUMENTS_MAX])
 {
     const char *quote = strpbrk(subject, "[]") != NULL ? "'" : "";
     const char *slash = strchr(subject, '/');
+    bool has_namespace = slash != NULL && strncmp(subject, "default/", strlen("default/")) != 0;
+    const char *flag = has_namespace ? " -n " : "";
+    int namespace_len = has_namespace ? (int)(slash - subject) : 0;
     const char *placeholder = NULL;
     int len = 0;
-    if (strcmp(kind, "Endpoint") == 0 && slash != NULL && is_plain(backend)) {
-        bool is_default = strncmp(subject, "default/", strlen("default/")) == 0;
+    if (strstr(remedy, "KIND NAME") != NULL) {
+        placeholder = "KIND NAME";
+        len = snprintf(out, ARGUMENTS_MAX, "%s %s%s%s%s%.*s", kind, quote,
+                       slash != NULL ? slash + 1 : subject, quote, flag, namespace_len, subject);
+    } else if (strcmp(kind, "Endpoint") == 0 && slash != NULL && is_plain(backend)) {
         placeholder = "BACKEND/ADDRESS";
-        len = snprintf(out, ARGUMENTS_MAX, "%s%s%s%s%s%.*s", quote, backend, slash, quote,
-                       is_default ? "" : " -n ", is_default ? 0 : (int)(slash - subject), subject);
+        len = snprintf(out, ARGUMENTS_MAX, "%s%s%s%s%s%.*s", quote, backend, slash, quote, flag,
+                       namespace_len, subject);
     } else if (strcmp(kind, "Node") == 0 || strcmp(kind, "VirtualAddress") == 0) {
         placeholder = strcmp(kind, "Node") == 0 ? "NODE" : "NAME";
         len = snprintf(out, ARGUMENTS_MAX, "%s%s%s", quote, subject, quote);
     }
-    return is_plain(subject) && len < ARGUMENTS_MAX ? placeholder : NULL;
+    return is_plain(kind) && is_plain(subject) && len < ARGUMENTS_MAX ? placeholder : NULL;
 }
 
 const char *problem_remedy(enum problem_code code, const char *kind, const char *subject,
                            const char *backend, char out[PROBLEM_REMEDY_MAX])
 {
     char arguments[ARGUMENTS_MAX];
-    const char *placeholder = write_arguments(kind, subject, backend, arguments);
     const char *rest = definitions[code].remedy;
+    const char *placeholder = write_arguments(rest, kind, subject, backend, arguments);
     size_t len = 0;
     while (placeholder != NULL && strstr(rest, placeholder) != NULL) {
         const char *found = strstr(rest, placeholder);

@@ -9,10 +9,12 @@ X(EndpointUnreachable, EndpointUnresolved, WARNING, 0, "Connections to an endpoi
   "remove the endpoint.")
 X(EndpointHanging, EndpointUnresolved, WARNING, PROBLEM_NEEDS_TRAFFIC,
   "An endpoint accepts requests and does not respond.",
-  "Restart the application, or take it out with `skeinctl drain endpoint BACKEND/ADDRESS`.")
+  "Restart the application. If other endpoints work, take it out with "
+  "`skeinctl drain endpoint BACKEND/ADDRESS`.")
 X(EndpointFailing, EndpointUnresolved, WARNING, PROBLEM_NEEDS_TRAFFIC,
   "An endpoint fails more requests than the others, or is ejected.",
-  "Read the application's log, or take it out with `skeinctl drain endpoint BACKEND/ADDRESS`.")
+  "Read the application's log. If other endpoints work, take it out with "
+  "`skeinctl drain endpoint BACKEND/ADDRESS`.")
 X(EndpointSlow, EndpointUnresolved, WARNING, PROBLEM_NEEDS_TRAFFIC,
   "An endpoint is much slower than the others, so it gets fewer requests.",
   "Check the load of its machine, or lower its `weight`.")
@@ -25,7 +27,8 @@ X(AgentLost, AgentLost, WARNING, 0,
 X(TrafficFailing, TrafficFailing, CRITICAL, PROBLEM_NEEDS_TRAFFIC,
   "At least 5% of a route's requests fail, and no other problem explains it.",
   "Follow the message, or find the reason code with `skeinctl tail HOST` and read the "
-  "application's log. If it stays a notice for lack of clients, add a `healthCheck`.")
+  "application's log. If it stays a notice for lack of clients, have a `healthCheck` request "
+  "a path that fails too.")
 X(WafBypassed, WafBypassed, WARNING, 0,
   "Requests pass uninspected, because the WAF gives no verdict.",
   "Check `skein-waf` and its Backend.")

@@ -290,6 +290,22 @@ static void one_namespace_cannot_fill_a_message(void **state UNUSED)
     json_decref(body);
 }
 
+static void a_few_incidents_have_their_remedies(void **state UNUSED)
+{
+    struct incident incident = incident_of(1, "shop/a", 0);
+    struct alert_item items[5];
+    for (size_t i = 0; i < ARRAY_LEN(items); i++) {
+        items[i] = (struct alert_item){&incident, STAGE_WARNING, STAGE_NONE, NULL};
+    }
+    char remedy[PROBLEM_REMEDY_MAX];
+    (void)incident_remedy(&incident, remedy);
+    for (size_t count = 1; count <= ARRAY_LEN(items); count++) {
+        char *text = alert_body_text(&(struct alert_message){"edge", items, count, today_ms, 0});
+        assert_int_equal(strstr(text, remedy) != NULL, count < ARRAY_LEN(items));
+        mem_free(text);
+    }
+}
+
 static void remedy_has_only_harmless_names(void **state UNUSED)
 {
     static const char *const cases[][2] = {
@@ -305,6 +321,10 @@ static void remedy_has_only_harmless_names(void **state UNUSED)
     }
     (void)problem_remedy(PROBLEM_NodeStopped, "Node", "r2", "", text);
     assert_non_null(strstr(text, "`skeinctl drain r2` or `skeinctl forget r2`"));
+    (void)problem_remedy(PROBLEM_ObjectWarning, "Route", "shop/web", "", text);
+    assert_non_null(strstr(text, "`skeinctl describe Route web -n shop`"));
+    (void)problem_remedy(PROBLEM_ObjectImpaired, "VirtualAddress", "public", "", text);
+    assert_non_null(strstr(text, "`skeinctl describe VirtualAddress public`"));
 }
 
 static void rise_ends_the_warning_in_alertmanager(void **state UNUSED)
@@ -345,6 +365,7 @@ int main(void)
         cmocka_unit_test(older_duplicate_takes_the_place_of_the_younger),
         cmocka_unit_test(storm_is_one_message_that_counts_the_rest),
         cmocka_unit_test(one_namespace_cannot_fill_a_message),
+        cmocka_unit_test(a_few_incidents_have_their_remedies),
         cmocka_unit_test(remedy_has_only_harmless_names),
         cmocka_unit_test(rise_ends_the_warning_in_alertmanager),
     };
