@@ -122,23 +122,73 @@ static void open_incident(struct incidents *incidents, struct problem_watch *wat
     log_incident("incident opened", &incident);
 }
 
+static bool counts_as_dead(const struct gossip *core, const struct gossip_member *member)
+{
+    return member->state == MEMBER_DEAD && status_find_member(core, member->name) == member;
+}
+
+static bool is_minority(const struct gossip *core)
+{
+    size_t running = 0, dead = 0;
+    for (size_t i = 0; i < gossip_member_count(core); i++) {
+        running += status_is_running(gossip_member_at(core, i)) ? 1 : 0;
+        dead += counts_as_dead(core, gossip_member_at(core, i)) ? 1 : 0;
+    }
+    return running < dead;
+}
+
+static bool has_reached_a_webhook(const struct incident_entry *entry, const Skein__Alerts *spec)
+{
+    for (size_t i = 0; entry != NULL && i < spec->n_webhooks; i++) {
+        const struct incident_delivery *last =
+            incident_delivery_to(&entry->incident, webhook_key(spec->webhooks[i]));
+        if (last != NULL && last->stage != STAGE_NONE) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* To nodes that have lost their network, everything else seems to be down. They differ from the
+ * survivors of a failure in that no webhook hears from them. */
+static bool may_be_cut_off(const struct incidents *incidents, const Skein__Alerts *spec)
+{
+    bool has_webhook = false;
+    for (size_t i = 0; i < spec->n_webhooks; i++) {
+        has_webhook |= spec->webhooks[i]->n_namespaces == 0;
+    }
+    const struct gossip *core = incidents->control->core;
+    bool is_outnumbered = is_minority(core);
+    for (const struct problem_watch *at = incidents->watches; has_webhook && at != NULL;
+         at = at->hh.next) {
+        const struct problem_record *record = at->record;
+        if (record == NULL || record->is_covered || record->severity < SEVERITY_CRITICAL) {
+            continue;
+        }
+        bool is_loss = record->code == PROBLEM_NodeIsolated
+                           ? strcmp(record->subject, gossip_member_at(core, 0)->name) == 0
+                           : record->code == PROBLEM_NodeDown && is_outnumbered;
+        if (is_loss && !has_reached_a_webhook(at->open, spec)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A minority cannot tell whether a problem has ended, or only the nodes that find it are gone. */
 static bool is_out_of_sight(const struct gossip *core, const struct incident *incident)
 {
-    size_t running = 0, dead = 0;
     bool lacks_finder = false;
     char nodes[sizeof(incident->nodes) + 2], name[GOSSIP_NAME_MAX + 2];
     (void)snprintf(nodes, sizeof(nodes), " %s ", incident->nodes);
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
-        running += status_is_running(member) ? 1 : 0;
-        if (member->state == MEMBER_DEAD && status_find_member(core, member->name) == member) {
-            dead++;
+        if (counts_as_dead(core, member)) {
             (void)snprintf(name, sizeof(name), " %s ", member->name);
             lacks_finder |= member->id == incident->opener || strstr(nodes, name) != NULL;
         }
     }
-    return running < dead && lacks_finder;
+    return lacks_finder && is_minority(core);
 }
 
 /* What can be known about an incident whose problem is not listed, from the least to the most. */
@@ -234,7 +284,7 @@ static void update_incident(struct incidents *incidents, const struct problem_wa
 }
 
 static void advance_watch(struct incidents *incidents, struct problem_watch *watch,
-                          uint64_t elapsed_ms, const struct alert_terms *terms)
+                          uint64_t elapsed_ms, bool is_cut_off, const struct alert_terms *terms)
 {
     const struct problem_record *record = watch->record;
     if (record == NULL) {
@@ -244,8 +294,8 @@ static void advance_watch(struct incidents *incidents, struct problem_watch *wat
         watch->since_wall_ms = record->since_wall_ms + incidents_clock_correction(incidents);
         watch->timer.absent_ms = 0;
     } else {
-        problem_timer_advance(&watch->timer, record->severity, record->is_covered, elapsed_ms,
-                              terms);
+        bool is_covered = record->is_covered || (is_cut_off && strcmp(record->kind, "Node") != 0);
+        problem_timer_advance(&watch->timer, record->severity, is_covered, elapsed_ms, terms);
     }
     if (record != NULL) {
         watch->seen_ms = time_mono_ms();
@@ -272,9 +322,10 @@ static void follow_problems(struct incidents *incidents)
             use_watch(incidents, at->incident.problem)->open = at;
         }
     }
+    bool is_cut_off = may_be_cut_off(incidents, terms.spec);
     struct problem_watch *watch = NULL, *next = NULL;
     HASH_ITER (hh, incidents->watches, watch, next) {
-        advance_watch(incidents, watch, elapsed_ms, &terms);
+        advance_watch(incidents, watch, elapsed_ms, is_cut_off, &terms);
         if (is_first && watch->open == NULL && watch->record != NULL &&
             watch->timer.warning_credit_ms >= terms.open_after_ms) {
             open_incident(incidents, watch);

@@ -349,6 +349,24 @@ def test_incidents_of_a_partition_converge(separable):
     assert {id_ for id_, state in receiver.told("chat", fault.subject) if state == "Closed"} == {closed["id"]}
 
 
+def test_an_isolated_node_blames_no_endpoint_until_a_webhook_hears_it(separable):
+    cluster, receiver = separable
+    set_alerts(cluster[0], receiver.webhook("chat"), heartbeat=beating(receiver), closeAfter="1h")
+    receiver.scripts["/chat"] = lambda _: (503, {})
+    alone = cluster[2]
+    with Fault(cluster[0]) as fault:
+        gossip_filter.split(cluster, [alone])
+        await_problem(alone, "NodeIsolated")
+        fault.begin()
+        await_problem(alone, "EndpointDown")
+        await_incident(cluster[0], fault.subject)
+        await_beats(receiver, 6)
+        assert not incidents(alone, fault.subject)
+        await_incident(alone, alone.name, deliveries={"chat": "Pending"})
+        receiver.scripts.clear()
+        await_incident(alone, fault.subject, deliveries={"chat": "Sent"})
+
+
 @pytest.mark.latest_release
 def test_older_member_replicates_incidents(make_cluster, receiver):
     cluster = make_cluster(2, workers=1)
