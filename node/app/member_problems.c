@@ -181,12 +181,14 @@ static void find_return(const struct gossip_member *member, struct member_histor
     }
 }
 
-static void update_history(const struct gossip_member *member, struct member_history *history)
+static void update_history(const struct gossip_member *member, struct member_history *history,
+                           bool is_isolated)
 {
-    if (history->is_dead && member->state != MEMBER_DEAD) {
+    if (history->is_dead && member->state != MEMBER_DEAD && !history->was_unheard) {
         history->revived_ms = time_mono_ms();
     }
     history->is_dead = member->state == MEMBER_DEAD;
+    history->was_unheard = history->is_dead && (history->was_unheard || is_isolated);
     enum catchup_state state = gossip_catchup_state(member);
     if (!status_is_running(member) || member->ready || state == CATCHUP_CURRENT ||
         state == CATCHUP_BEHIND || state == CATCHUP_UNKNOWN) {
@@ -219,7 +221,7 @@ void member_problems(struct node *node, struct findings *findings)
         struct member_history fresh = {0};
         struct member_history *history = members_history(node, i);
         history = history != NULL ? history : &fresh;
-        update_history(member, history);
+        update_history(member, history, is_isolated);
         find_return(member, history, findings);
         struct condition condition;
         if (!status_is_running(member)) {

@@ -385,6 +385,7 @@ void members_turn(struct node *node);
 /* What member_problems.c remembers of a member. It starts zeroed. */
 struct member_history {
     bool is_dead;
+    bool was_unheard;       /* this node has been isolated during that death */
     bool is_relapse;        /* NodeDown lists a death that came soon after a return */
     uint64_t departure_key; /* these two describe its latest departure; see departures.c */
     uint64_t left_wall_ms;

@@ -8,8 +8,10 @@ import subprocess
 
 import pytest
 
+from support import gossip_filter
 from support.api import documents
-from support.cluster import SKEINCTL, Node
+from support.cluster import SKEINCTL, Cluster, Node
+from support.netns import private_network
 from support.problems import await_no_problem, await_only, await_problem
 from support.wait import until
 
@@ -81,6 +83,27 @@ def test_members_are_told(cluster, watch):
     second.kill()
     cluster[2].kill()
     await_only(first, ("NodeIsolated", "r1"))
+
+
+def test_a_death_that_only_an_isolated_node_saw_is_no_first_failure(tmp_path):
+    with private_network():
+        cluster = Cluster(tmp_path, 3, workers=1)
+        try:
+            first, second, third = gossip_filter.start_all(cluster)
+            gossip_filter.split(cluster, [first])
+            await_problem(first, "NodeIsolated")
+            until(lambda: [member["state"] for member in first.api.cluster()["members"]].count("dead") == 2,
+                  "r1 declares the others dead", 60)
+            gossip_filter.drop()
+            cluster.wait_ready()
+            await_no_problem(first, "NodeIsolated")
+            second.kill()
+            await_problem(first, "NodeDown", second.name, "does not respond")
+            cluster.restart(second)
+            await_no_problem(first, "NodeDown", second.name)
+            assert "failed repeatedly" not in first.log()
+        finally:
+            cluster.stop()
 
 
 def test_a_watch_tells_of_every_state(cluster, watch):
