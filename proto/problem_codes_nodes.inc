@@ -55,7 +55,8 @@ X(CrashBlocked, CrashBlocked, CRITICAL, PROBLEM_IS_EVIDENT,
   "Edit or delete the object, and report the crash.")
 X(UpgradeFailed, UpgradeFailed, WARNING, 0,
   "An in-place upgrade has failed in the last hour, and the previous process still serves.",
-  "Remove the cause that the message names, and upgrade again.")
+  "Remove the cause that the message names, and send `SIGUSR2` again: "
+  "`systemctl kill --kill-who=main -s USR2 skeind`.")
 X(NodeOverloaded, NodeOverloaded, WARNING, 0,
   "A node is out of connections, descriptors or handshakes. A flood by few clients is a notice.",
   "Add nodes, or raise `listen.maxConnections` and the limit on open files. Ban flooding clients.")

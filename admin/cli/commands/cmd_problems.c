@@ -13,6 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { REMEDIES_PER_CODE = 3 }; /* they differ only in the name of their subject */
+
 enum nagios_status { NAGIOS_OK, NAGIOS_WARNING, NAGIOS_CRITICAL, NAGIOS_UNKNOWN };
 
 static bool has_option(const struct cli *cli, option_set option)
@@ -95,7 +97,9 @@ static void print_problems(struct cli *cli, const json_t *response)
     for (size_t i = 0; i < json_array_size(items); i++) {
         const char *code = text_at(json_array_get(items, i), "code");
         char *line = mem_printf("%s: %s\n", code, text_at(json_array_get(items, i), "remedy"));
-        if (json_object_get(seen, line) == NULL) {
+        json_int_t shown = json_integer_value(json_object_get(seen, code));
+        if (json_object_get(seen, line) == NULL && shown < REMEDIES_PER_CODE) {
+            (void)json_object_set_new(seen, code, json_integer(shown + 1));
             (void)json_object_set_new(seen, line, json_true());
             (void)fputs(line, cli->out);
         }

@@ -62,11 +62,12 @@ static json_t *add(struct notices *notices, enum problem_code code, const struct
         return NULL;
     }
     const struct problem_definition *definition = problem_definition(code);
-    char hex[PROBLEM_ID_LEN + 1];
-    json_t *item = json_pack(
-        "{s:s,s:s,s:s,s:o,s:[],s:s,s:s}", "id", problem_id(code, kind->name, id, hex), "code",
-        definition->name, "severity", problem_severity_name(definition->severity), "subject",
-        subject_of(kind, id), "nodes", "message", "", "remedy", definition->remedy);
+    char hex[PROBLEM_ID_LEN + 1], remedy[PROBLEM_REMEDY_MAX];
+    json_t *item =
+        json_pack("{s:s,s:s,s:s,s:o,s:[],s:s,s:s}", "id", problem_id(code, kind->name, id, hex),
+                  "code", definition->name, "severity", problem_severity_name(definition->severity),
+                  "subject", subject_of(kind, id), "nodes", "message", "", "remedy",
+                  problem_remedy(code, kind->name, id, "", remedy));
     (void)json_array_append_new(notices->items, item);
     return item;
 }

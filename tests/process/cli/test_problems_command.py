@@ -174,7 +174,7 @@ def test_a_dead_node(make_cluster):
     apply(cluster, route("lost", "lost.test", "gone"))
     token = viewer(first, "team", "default")
     first.api.write("POST", "/v1/nodes/r2/drain", expect=(200, 201))
-    await_problem(first, "NodeDrained", "r2")
+    assert "`skeinctl undrain r2`" in await_problem(first, "NodeDrained", "r2")["remedy"]
     third.kill()
     await_problem(first, "NodeDown", "r3")
     assert [code for code, _, name in listed(first, "kind=Node") if name == "r3"] == ["NodeDown"]
