@@ -142,7 +142,10 @@ void failure_add_problem(void *arg, const struct route_failure *failure)
     if (cause != FLOW_CAUSE_REQUEST && failure->percent >= SENT_PERCENT_MIN) {
         bool is_outage = failure->percent >= OUTAGE_PERCENT_MIN && !failure->is_unchecked;
         finding.severity = is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING;
-        finding.clients = outage != OUTAGE_CONFIRMED ? &failure->clients : NULL;
+        /* No client can take the endpoints away from a route that was in use. */
+        bool is_proven = outage == OUTAGE_CONFIRMED ||
+                         (cause == FLOW_CAUSE_NO_ENDPOINT && is_outage && failure->was_serving);
+        finding.clients = is_proven ? NULL : &failure->clients;
     }
     if (failure->is_unchecked) {
         finding.code = PROBLEM_WafBypassed;

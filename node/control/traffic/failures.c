@@ -15,6 +15,7 @@ enum {
     SILENT_TICKS = 60,
     SPARSE_TICKS = 10,
     CLIENT_TICKS = 300,
+    SERVING_MS = 600000,
     /* There is no minimum count: if the tier reaches a share, then so does one of its nodes. */
     PERCENT_MIN = 5,
     ROUTES_MAX = 2048,
@@ -74,6 +75,14 @@ static size_t key_length(const struct series *flow, bool endpoint)
     return endpoint ? strlen(flow->key) : flow_key_prefix(flow->key, 2);
 }
 
+static bool has_succeeded_lately(const struct meter *meter, const char *route)
+{
+    const struct series *series = NULL;
+    HASH_FIND_STR(meter->routes.items, route, series);
+    return series != NULL && series->success_wall_ms != 0 &&
+           meter->began[meter->tick % METER_TICKS].wall_ms < series->success_wall_ms + SERVING_MS;
+}
+
 /* Counts either the routes or, after them, the endpoints. */
 static void count_window(struct failing_route **table, const struct meter *meter,
                          const struct verdicts *verdicts, bool endpoints)
@@ -91,6 +100,7 @@ static void count_window(struct failing_route **table, const struct meter *meter
             struct failing_route *route = mem_new(sizeof(*route));
             route->key = mem_strndup(flow->key, key_length(flow, endpoints));
             route->is_endpoint = endpoints;
+            route->latest.was_serving = has_succeeded_lately(meter, route->key);
             insert(table, route);
             room--;
         }

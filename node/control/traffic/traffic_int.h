@@ -41,6 +41,7 @@ struct route_failure {
     unsigned percent;  /* of the route's requests */
     bool failed_all;   /* in the last window that had requests */
     bool is_unchecked; /* most of them did not fail, but bypassed the WAF */
+    bool was_serving;  /* a request succeeded shortly before the failures began */
     struct client_sample clients;
 };
 

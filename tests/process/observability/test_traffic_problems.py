@@ -235,6 +235,18 @@ def test_requests_for_a_missing_backend(shared, unique):
     await_problem(shared[2], "TrafficFailing", f"{unique}/absent", "the Backend does not exist")
 
 
+@pytest.mark.parametrize("was_serving, severity", [(True, "Critical"), (False, "Notice")])
+def test_lost_endpoints(shared, unique, make_origin, was_serving, severity):
+    """One client raises an alert only for a route that was in use."""
+    host = deploy(shared, unique, make_origin("app").address)
+    if was_serving:
+        assert status(shared[0], host) == 200
+    deploy(shared, unique)
+    until(lambda: status(shared[0], host) == 503 and severity in [one[1] for one in listed(shared[2], unique)
+                                                                  if one[0] == "TrafficFailing"],
+          f"the outage is listed as {severity}", 60, pause=0.1)
+
+
 @pytest.mark.parametrize("refusal, code, words", [(429, "RequestsRefused", "429 (rate_limited)"),
                                                   (503, "TrafficFailing", "all traffic")], ids=["429", "503"])
 def test_refusals_stay_a_notice(shared, unique, make_origin, refusal, code, words):
