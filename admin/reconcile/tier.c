@@ -12,6 +12,7 @@
 enum {
     REQUEST_MS = 10000,
     SILENCE_MS = 40000, /* a node sends a heartbeat every 15 s */
+    QUICK_CONNECT_MS = 1500,
     RETRY_STEP_MS = 100,
     RETRY_MAX_MS = 2000,
     RECENT_MS = 15000,
@@ -249,5 +250,10 @@ void tier_step(struct tier *tier, uint64_t now)
         tier->due_ms = now + REQUEST_MS;
         transfer_start(&tier->watch, &tier->nodes[tier->current], "GET", NULL, 0, "/v1/watch%s%s",
                        tier->namespace_ != NULL ? "?namespace=" : "", scope_value(tier));
+        /* Several servers may lead to one dead machine, so each first gets only a short try. */
+        if (tier->failures != 0 && now - tier->failed_ms < RECENT_MS &&
+            tier->recent_failures + 1 < tier->node_count) {
+            curl_easy_setopt(tier->watch.easy, CURLOPT_CONNECTTIMEOUT_MS, (long)QUICK_CONNECT_MS);
+        }
     }
 }

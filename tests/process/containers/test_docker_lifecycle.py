@@ -200,12 +200,14 @@ def longest_idle_port(node):
 def test_the_agent_notices_a_dead_watch_without_a_request(make_fleet, make_cluster):
     """A request would find a dead machine late, because libcurl repeats it on each idle connection."""
     with private_network():
-        fleet = make_fleet(make_cluster(1).start())
+        fleet = make_fleet(make_cluster(3, workers=1).start())
         fleet.machine()
         agent, = fleet.agents
-        gossip_filter.drop(f"tcp dport {longest_idle_port(fleet.node)}")
+        gossip_filter.drop(f"tcp dport {longest_idle_port(fleet.node)}", f"tcp dport {fleet.nodes[1].admin_port}")
         until(lambda: agent.log().count("connected to Skein") == 2, "the agent connects again", 60)
         assert "Connection timed out" in agent.log() and "the watch is silent" not in agent.log()
+        waited_ms = re.search(rf":{fleet.nodes[1].admin_port} error=.* after (\d+) m", agent.log())[1]
+        assert int(waited_ms) < 5000, "the next server gets a short try"
 
 
 def test_a_refused_token_is_retried_slowly_until_its_file_changes(fleet, tmp_path):
