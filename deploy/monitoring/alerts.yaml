@@ -286,3 +286,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Skein works around a fault, or traffic will stop later. skeinctl problems has the subject and the remedy.
+  - name: skein-kube
+    rules:
+      # The nodes cannot tell that the controller is gone. A controller that is removed for good fires this for a day.
+      - alert: SkeinControllerMissing
+        expr: max by (job) (max_over_time(skein_kube_leader[1d])) unless max by (job) (skein_kube_leader) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: No controller leads, so changes in Kubernetes do not reach the nodes.
+      - alert: SkeinControllerObjectsRejected
+        expr: max by (job) (skein_kube_rejected_objects) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Skein refuses an object of the controller, such as a renewed certificate. The Kubernetes Events have the cause.

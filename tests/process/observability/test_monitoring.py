@@ -23,7 +23,8 @@ from support.showcase import HOST, showcase
 from support.wait import until
 
 pytestmark = [pytest.mark.timing, pytest.mark.xdist_group("monitoring")]
-RULES = yaml.safe_load(Path(TOP, "deploy/monitoring/alerts.yaml").read_text())["groups"][0]["rules"]
+RULES, CONTROLLER_RULES = (group["rules"] for group in
+                           yaml.safe_load(Path(TOP, "deploy/monitoring/alerts.yaml").read_text())["groups"])
 PANELS = json.loads(Path(TOP, "deploy/monitoring/grafana-dashboard.json").read_text())["panels"]
 TARGETS = [target for panel in PANELS for target in panel["targets"]]
 SCRAPE_LABELS = {"instance", "job"}
@@ -106,7 +107,8 @@ def test_the_alert_rules_are_valid():
 
 def test_every_alert_fires_only_on_failure():
     cases = Path(TOP, "tests/fixtures/alert_cases.yaml")
-    assert set(re.findall(r'alertname="(\w+)"', cases.read_text())) == {rule["alert"] for rule in RULES}
+    tested = set(re.findall(r'alertname="(\w+)"', cases.read_text()))
+    assert tested == {rule["alert"] for rule in RULES + CONTROLLER_RULES}
     promtool("test", "rules", cases)
 
 
