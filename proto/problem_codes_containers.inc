@@ -1,7 +1,7 @@
 /* Problems that the agents for Docker and Podman, and the Kubernetes controller, report. */
 X(ContainerClosed, ContainerClosed, WARNING, PROBLEM_IS_EVIDENT,
   "A route of a container is closed, or the container gets no requests.",
-  "Correct the label that the message names, or the options of `skeinctl docker`.")
+  "Repair what the message names: the container, a label, or an option of `skeinctl docker`.")
 X(ContainerLabelIgnored, ContainerLabelIgnored, NOTICE, PROBLEM_IS_EVIDENT,
   "A container is served, but one of its labels has no effect.",
   "Remove the label, or set the corresponding field with a Policy.")

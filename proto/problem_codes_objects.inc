@@ -7,7 +7,8 @@ X(BackendMissing, BackendMissing, NOTICE, PROBLEM_ON_REQUEST,
 X(BackendEmpty, BackendMissing, NOTICE, PROBLEM_ON_REQUEST,
   "A Backend has routes, but no usable endpoint.",
   "Add an endpoint with `skeinctl endpoint add`, or repair or undrain one. "
-  "`skeinctl describe backend` shows if one is denied.")
+  "`skeinctl describe backend` shows if one is denied. Under Kubernetes, check the Service, its "
+  "port and the readiness of its pods.")
 X(NodeDrained, NodeDrained, NOTICE, PROBLEM_ON_REQUEST, "A node is drained.",
   "Run `skeinctl undrain NODE` when its maintenance is over.")
 X(NodeUnavailable, NodeDrained, NOTICE, PROBLEM_ON_REQUEST,

@@ -1,7 +1,8 @@
 /* Problems of endpoints, routes and certificates. */
 X(EndpointUnresolved, EndpointUnresolved, WARNING, 0,
   "The DNS name of an endpoint does not resolve.",
-  "Correct the name or its DNS record, or repair the name server.")
+  "Start the container or service of that name, correct the name or its DNS record, or repair the "
+  "name server.")
 X(EndpointDown, EndpointUnresolved, WARNING, 0, "An endpoint fails its health check.",
   "Repair or remove the endpoint, or correct the `healthCheck` of its Backend.")
 X(EndpointUnreachable, EndpointUnresolved, WARNING, 0, "Connections to an endpoint fail.",
