@@ -471,7 +471,7 @@ def test_shards_by_node_and_a_silent_node(make_cluster, page):
     until(lambda: page.run("Chart.getChart('chart-rate').options.plugins.changes.spans.length"), "it is marked", 60)
     page.click("#attention a[href$=nodes]")
     page.wait_text("#cluster tbody tr:first-child", "r1", "edge")
-    assert "edge" not in page.wait_text("#cluster tbody tr", "r2", "Critical")
+    assert "edge" not in page.wait_text("#cluster tbody tr:last-child", "r2", "Critical")
     page.click("#page-changes")
     text = page.wait_text("#changes", "Node r2", "NodeDown, open for", "Shard edge")
     assert text.index("Node r2") < text.index("Shard edge")

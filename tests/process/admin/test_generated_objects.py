@@ -240,6 +240,8 @@ class Subject:
             if scheme == "https" and ("TLS handshakes fail" in str(status)
                                       or "the TLS handshake is refused" in str(explained["steps"])):
                 expected = {None}
+            if scheme == "https" and chosen and "no CRL has arrived" in str(chosen["status"]):
+                expected.add(None)  # explain assumes that the client's certificate is accepted
             port = self.https_port if scheme == "https" else self.node.http_port
             got = self.request(("127.0.0.1", port), host, path, scheme == "https")
             assert got in expected, f"{scheme} {got} {explained} {chosen}"
@@ -323,7 +325,7 @@ def test_accepted_objects_are_served_as_reported(make_cluster, pki, origin_port,
     texts = ["localhost", "localhost", "", "/a", "\u00fc\n", "*", f"http://127.0.0.1:{origin_port}"]
     generator = Generator(node.api, seed, hints(pki, origin_port), texts)
     certificates = []
-    for _ in range(6):  # each schema change alters what a seed covers
+    for _ in range(12):  # each schema change alters what a seed covers
         if len(generator.accepted) <= ACCEPTED_PER_MISSED * len(generator.missed()):
             certificates += populate(node.api, generator, sharded=seed % 2 == 1)
     missed = generator.missed()

@@ -269,7 +269,8 @@ def test_every_operation_matches_its_schemas(tmp_path, make_cluster):
         until(lambda: "forgotten" in call("DELETE", "/v1/cluster/members/r2", expect=(200, 409)), "r2 is removed", 30)
         call("POST", "/v1/keys/rotate", {"keep": "1h"})
         certificate_operations(contract, make_cluster(1)[0])
-        assert contract.succeeded == set(contract.operations)
+        call("GET", "/manual/missing.html", expect=404)  # setup/test_installed_manual.py gets the pages
+        assert contract.succeeded == set(contract.operations) - {("GET", "/manual/{name}")}
 
 
 def test_the_operations_of_a_node_match_their_schemas(tmp_path):

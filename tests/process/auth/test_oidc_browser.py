@@ -136,29 +136,6 @@ def test_parallel_requests_on_all_nodes_refresh_once(site):
         for node in site.cluster)
 
 
-def test_sessions_outlive_nodes_and_keys(site):
-    cluster = site.cluster
-    sign_in(site, "app", "/idle")
-    idle = jar(site, "app")
-    old_keys = open(cluster.key).read().split()
-    assert cluster[0].ctl("key", "rotate", "--keep", "0s").returncode == 0
-    until(lambda: all("accepted=1" in node.log() for node in cluster), "the old key is gone", 60)
-    assert open(cluster.key).read().split() != old_keys
-
-    start(site, "short", "/killed")
-    for node in cluster:
-        node.kill()
-    cluster[2].start().wait_ready(60)
-    site.browser.click("#login")
-    arrives(site, "/killed")
-    assert status_on(cluster[2], "app", idle)[0] == 200
-    site.browser.wait_text("body", "ok")
-    cookies = jar(site, "short")
-    site.browser.open("about:blank")
-    status, _ = until(lambda: [r for r in [status_on(cluster[2], "short", cookies)] if r[1] != cookies], "a refresh")[0]
-    assert status == 200
-
-
 def test_the_dashboard_signs_in_and_other_sites_change_nothing(site):
     browser, node, home = site.browser, site.cluster[0], f"http://admin.corp.test:{site.front}"
     rules = [{"require": [{"claim": "sub", "values": ["ann"]}], "role": role, "namespaces": [name]}
@@ -209,3 +186,27 @@ def test_the_dashboard_signs_in_and_other_sites_change_nothing(site):
     browser.click("#sign-out")
     browser.wait_text("body", "sign-out")
     assert not [name for name in jar(site, "admin.corp") if name[-1].isdigit()]
+
+
+def test_sessions_outlive_nodes_and_keys(site):
+    """This test comes last, because it leaves two nodes dead."""
+    cluster = site.cluster
+    sign_in(site, "app", "/idle")
+    idle = jar(site, "app")
+    old_keys = open(cluster.key).read().split()
+    assert cluster[0].ctl("key", "rotate", "--keep", "0s").returncode == 0
+    until(lambda: all("accepted=1" in node.log() for node in cluster), "the old key is gone", 60)
+    assert open(cluster.key).read().split() != old_keys
+
+    start(site, "short", "/killed")
+    for node in cluster:
+        node.kill()
+    cluster[2].start().wait_ready(60)
+    site.browser.click("#login")
+    arrives(site, "/killed")
+    assert status_on(cluster[2], "app", idle)[0] == 200
+    site.browser.wait_text("body", "ok")
+    cookies = jar(site, "short")
+    site.browser.open("about:blank")
+    status, _ = until(lambda: [r for r in [status_on(cluster[2], "short", cookies)] if r[1] != cookies], "a refresh")[0]
+    assert status == 200
