@@ -25,6 +25,9 @@ from support.pooled import FAILURES, HttpClient
 from support.wait import until
 
 DEADLINE_S = 90
+# The names of objects repeat. Each new one would add a tombstone, history records and an hour of traffic figures,
+# whose limits a soak does not reach. What a node must not keep, such as a stranger's name, is always new.
+NAMES = 8
 
 
 def eventually(check, what):
@@ -67,7 +70,7 @@ class OnDemandTls(Feature):
 
     def round(self, rng):
         node = rng.choice(self.site.steady)
-        name = self.name = f"c{next(self.numbers)}.customers.test"
+        name = self.name = f"c{next(self.numbers) % NAMES}.customers.test"
         eventually(lambda: handshake(node, name, self.ca.root), f"{name} gets a certificate")
         self.name = None
         for _ in range(20):
@@ -171,12 +174,7 @@ class Deployments(Feature):
 
 
 class Containers(Feature):
-    """The agent follows containers, each of which has a new name and host.
-
-    The names of the routers repeat, because a node keeps the traffic history of up to 1,024 routes for an hour.
-    """
-
-    ROUTERS = 8
+    """The agent follows containers, each of which has a new host."""
 
     def __init__(self, site):
         self.site, self.numbers = site, itertools.count()
@@ -188,10 +186,10 @@ class Containers(Feature):
 
     def round(self, _):
         number = next(self.numbers)
-        name, router = f"web{number}x", f"router{number % self.ROUTERS}x"
-        container = self.engine.run(name, traefik(router, f"Host(`{name}.test`)"), self.origin.port)
+        name, host = f"web{number % NAMES}x", f"web{number}.test"
+        container = self.engine.run(name, traefik(name, f"Host(`{host}`)"), self.origin.port)
         try:
-            await_origin(self.site, f"{name}.test", self.origin)
+            await_origin(self.site, host, self.origin)
         finally:
             self.engine.remove(container)
         eventually(lambda: not self.site.api.list("routes", "?namespace=containers"), "the route is removed")
