@@ -90,7 +90,9 @@ static bool have_same_namespace(const char *a, const char *b)
 
 bool network_filter_widens(struct network_filter before, struct network_filter after)
 {
-    if (lists_are_equal(before.allow, after.allow) && lists_are_equal(before.also, after.also) &&
+    /* This needs no AddressList, which may not be stored yet. */
+    if (lists_are_equal(before.allow, after.allow) &&
+        (before.also.count == 0 || lists_are_equal(before.also, after.also)) &&
         lists_are_equal(before.deny, after.deny) &&
         have_same_namespace(before.owner, after.owner)) {
         return false;

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from support.api import backend, documents
+from support.api import address_list, backend, documents
 from support.future import cluster_wide
 from support.origin import Origin
 from support.policy_space import Space, login, users
@@ -81,6 +81,15 @@ def test_a_stored_tie_keeps_serving_and_is_troubled(space):
     warnings = space.write(space.route(priority=1), space.policy(users("bob"), "all-sites", hosts=["*"]))
     assert len(warnings) == 2 and all("only because of their names" in line for line in warnings)
     space.write(space.policy(users("ann"), "payroll", hosts=[space.host], priority=1), query="strict")
+    assert not space.api.list("policies", f"?namespace={space.name}&troubled")
+
+
+def test_policies_with_different_fields_do_not_tie_beside_a_new_address_list(space):
+    space.write(space.route(labels={"access": "yes", "request": "yes"}, match={"clients": ["list:outside"]}),
+                space.route("b", labels={"access": "yes"}, path="/b"),
+                space.policy(OFFICE, "access", selector="access"),
+                space.policy({"forwarded": "Never"}, "request", selector="request"),
+                address_list("outside", "192.0.2.0/25", namespace=space.name))
     assert not space.api.list("policies", f"?namespace={space.name}&troubled")
 
 
