@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from support.api import ApiError
 from support.site import Site
 from support.size import sized
 from support.wait import until
@@ -452,6 +453,16 @@ def draw_policy(rng: random.Random, routes: Specs) -> dict[str, Any]:
     return {**hosts, "selector": f"name in ({names})", "route": rng.choice(fields)}
 
 
+def write_unless_tied(site, specs: Specs) -> list[str] | None:
+    """A node refuses Policies of which the broader one wins by its name."""
+    try:
+        return site.write(specs)
+    except ApiError as error:
+        if "its name sorts first" not in str(error):
+            raise
+        return None
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_generated_policy_edits(site, seed):
     rng = random.Random(seed)
@@ -463,7 +474,8 @@ def test_generated_policy_edits(site, seed):
         routes["root"] = {"host": HOST, "path": "/", "pathType": "Prefix"}
         policies = {f"policy{i}": draw_policy(rng, routes) for i in range(3)}
         site.write({})
-        site.write(routes | policies)
+        if write_unless_tied(site, routes | policies) is None:
+            continue
         for _ in range(5):
             before = routes | policies
             edited_routes = draw_edit(rng, routes, True) if rng.random() < 0.4 else routes
@@ -472,7 +484,9 @@ def test_generated_policy_edits(site, seed):
                 policies = edited(policies, {f"policy{rng.randrange(3)}": rng.choice([None, draw_policy(rng, routes)])})
             routes = edited_routes
             old = site.send(requests)
-            warnings = site.write(routes | policies)
+            warnings = write_unless_tied(site, routes | policies)
+            if warnings is None:
+                break
             new = site.send(requests)
             opened = [case for case in zip(requests, old, new) if case[1][0] in REFUSED and case[2][0] == 200]
             assert warnings or not opened, str((opened[0], before, routes | policies))

@@ -195,11 +195,12 @@ def test_restart_does_not_resolve_a_fault_that_requests_reveal(make_cluster, rec
     def fail(sources):
         for source in sources:
             with contextlib.closing(HTTPConnection("127.0.0.1", node.http_port, 30, (f"127.0.0.{source}", 0))) as one:
-                one.request("GET", "/", headers={"Host": "app.test"})
+                one.request("GET", "/bug", headers={"Host": "app.test"})
                 assert one.getresponse().status == 500
         return True
 
-    node, origin = make_cluster(1, workers=1).start()[0], make_origin("app", status=lambda _: 500)
+    node = make_cluster(1, workers=1).start()[0]
+    origin = make_origin("app", status=lambda path: 500 if path == "/bug" else 200)  # the node's own request succeeds
     subject = f"default/{origin.address}"
     apply(node, backend("app", origin.address), route("app", "app.test", "app"))
     set_alerts(node, receiver.webhook("chat"), heartbeat=beating(receiver), closeAfter="8s")

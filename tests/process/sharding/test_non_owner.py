@@ -30,7 +30,8 @@ EXCLUDED = {
 
 @pytest.fixture(autouse=True)
 def forwarded_drivers(request, monkeypatch):
-    monkeypatch.setattr("conftest.Driver", ForwardedDriver)
+    conftest = request.config.pluginmanager.get_plugin(str(request.path.parents[1] / "conftest.py"))
+    monkeypatch.setattr(conftest, "Driver", ForwardedDriver)
     monkeypatch.setattr(f"{request.function.__module__}.Driver", ForwardedDriver, raising=False)
 
 
