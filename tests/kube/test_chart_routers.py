@@ -220,7 +220,9 @@ def test_an_installation_gets_a_name_and_keeps_its_classes(kube, make_ns, instal
             "controller.args={--router-name=old}", chart=old_chart)
     before, args = stored(), container(kube.get("Deployment", "skein-controller", system))["args"]
     upgrade()
-    assert (stored(), container(kube.get("Deployment", "skein-controller", system))["args"]) == (before, args)
+    spare = [f"--server=https://skein-admin.{system}.svc:{port}" for port in range(7991, 7995)]
+    assert container(kube.get("Deployment", "skein-controller", system))["args"] == [args[0], *spare, *args[1:]]
+    assert stored() == before
     assert "add --managed-by=old" in upgrade("routerName=new,controller.args={--shared-hosts}", fails=True)
     upgrade("routerName=new,controller.args={--managed-by=old}")
     assert stored() == before
