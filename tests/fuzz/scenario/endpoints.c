@@ -8,6 +8,7 @@
 #include "tests/fuzz/scenario/conduit.h"
 #include "tests/fuzz/support/live_node.h"
 
+#include <errno.h>
 #include <llhttp.h>
 #include <netinet/in.h>
 #include <poll.h>
@@ -213,23 +214,35 @@ void endpoints_react(unsigned position, enum reaction reaction)
 
 /* ---- listeners ---- */
 
+static struct sockaddr_in address_of(unsigned index)
+{
+    return (struct sockaddr_in){.sin_family = AF_INET,
+                                .sin_port = htons(PORT_ENDPOINT + index),
+                                .sin_addr = {htonl(INADDR_LOOPBACK)}};
+}
+
 static int open_listener(unsigned index, int backlog)
 {
-    const struct sockaddr_in address = {.sin_family = AF_INET,
-                                        .sin_port = htons(PORT_ENDPOINT + index),
-                                        .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    const struct sockaddr_in address = address_of(index);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
     ASSERT(setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) == 0);
     ASSERT(bind(fd, (const void *)&address, sizeof(address)) == 0 && listen(fd, backlog) == 0);
     return fd;
 }
 
-/* A listen queue holds one connection more than its backlog. Further connects get no reply. */
+/*
+ * A listen queue holds one connection more than its backlog. Further connects get no reply. The
+ * node may take a place first, so the connects that fill the queue must not block.
+ */
 static int open_full_listener(unsigned index)
 {
+    const struct sockaddr_in address = address_of(index);
     int fd = open_listener(index, 1);
     for (int i = 0; i < 2; i++) {
-        ASSERT(close(live_connect(PORT_ENDPOINT + index)) == 0);
+        int filler = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+        ASSERT(connect(filler, (const void *)&address, sizeof(address)) == 0 ||
+               errno == EINPROGRESS);
+        ASSERT(close(filler) == 0);
     }
     return fd;
 }
