@@ -164,7 +164,7 @@ class Cluster:
             slices, script = self.kube.list("EndpointSlice"), {}
             for service in self.kube.list("Service"):
                 name, namespace = service["metadata"]["name"], service["metadata"]["namespace"]
-                addresses = {service["spec"]["clusterIP"]} - {"None"} or {
+                addresses = {service["spec"].get("clusterIP", "None")} - {"None"} or {
                     endpoint["addresses"][0] for item in slices for endpoint in item["endpoints"] or []
                     if item["metadata"]["namespace"] == namespace and endpoint["conditions"]["ready"]
                     and item["metadata"]["labels"]["kubernetes.io/service-name"] == name}
