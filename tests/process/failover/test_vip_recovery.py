@@ -14,6 +14,7 @@ from support.cluster import BIN
 from support.wait import until
 
 SILENCE_S = 8  # after which a member counts as gone
+SPREAD_S = 4  # after which a new node assumes that a member knows its address, with a margin
 
 
 @pytest.fixture
@@ -40,6 +41,13 @@ def check_full_strength(fleet):
     until(fleet.owners, "the address survives the next failure")
 
 
+def has_heard_all(node, since):
+    asked = time.monotonic()
+    rows = node.call("GET", "/v1/cluster", timeout=60)[1]["members"]
+    return all(row["heardMsAgo"] is not None and asked - row["heardMsAgo"] / 1000 > since
+               for row in rows if row["name"] != node.name)
+
+
 def use_ipv6_gateway(fleet):
     """Gossip stays on IPv4, so the nodes need the addresses that the others have published."""
     provide = fleet.provide
@@ -60,7 +68,9 @@ def test_all_machines_are_replaced(fleet, size, ipv6):
     fleet.grow(size)
     fleet.settle()
     if ipv6:  # gossip uses IPv4, so the old nodes must have had time to learn where to send beacons
-        time.sleep(6)
+        spread = time.monotonic() + SPREAD_S
+        until(lambda: all(has_heard_all(node, spread) for node in fleet.nodes[size:]), "the old nodes were heard later",
+              30, pause=0.2)
     start = time.monotonic()
     fleet.destroy(fleet.nodes[:size])
     until(lambda: len(fleet.nodes[0].members()) < 2 * size, "a member is forgotten", 40, pause=0.2)
