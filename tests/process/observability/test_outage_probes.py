@@ -107,3 +107,32 @@ def test_an_incident_stays_open_when_the_other_endpoint_fails_too(cluster, recei
         assert [one["state"] for one in incidents(cluster[0], subject)] == ["Open"]
         first.status = second.status = lambda _: 200
         until(lambda: states(receiver, subject) == ["Open", "Closed"], "the repair ends the incident", 90)
+
+
+@pytest.mark.scale
+def test_eight_backends_are_probed_at_a_time_and_namespaces_take_turns(cluster, receiver, unique, make_origin):
+    origin, arrivals = make_origin("app"), []
+
+    def hang_for_probes(path):
+        if path == "/":
+            arrivals.append(time.monotonic())
+            origin.released.wait(2 * ROUND_S)
+        return 500
+
+    def fail(*hosts):
+        for host in hosts:
+            client.request(cluster[0].http_port, "POST", "/bug", headers={"Host": host})
+        return [headers["Host"] for _, path, headers, _ in list(origin.requests) if path == "/"]
+
+    origin.status = hang_for_probes
+    many = [f"{unique}-{number}.test" for number in range(64)]
+    apply(cluster, *(backend(host, origin.address, namespace=unique) for host in many),
+          *(route(host, host, host, namespace=unique) for host in many))
+    other = deploy(cluster, f"{unique}-b", origin)
+    probed = {}
+    until(lambda: probed.update(dict.fromkeys(fail(*many))) or len(arrivals) > 8, "a second batch begins", 60, pause=1)
+    assert arrivals[8] - arrivals[0] > 3, "a probe takes 5 s to time out"
+    until(lambda: probed.update(dict.fromkeys(fail(*many, other))) or other in probed, "the other namespace is probed",
+          90, pause=1)
+    origin.released.set()
+    assert list(probed).index(other) < len(many), "it has waited for all Backends of the first namespace"
