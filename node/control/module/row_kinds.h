@@ -21,7 +21,7 @@ enum row_trait {
 
 /* X(name, number, module, traits). Endpoint lists are applied together with the objects. */
 #define ROW_KIND_TABLE(X)                                                                          \
-    X(TICKETS_ROW_KIND, 32, tickets, ROWS_NEED_KEYS)                                               \
+    X(TICKETS_ROW_KIND, 32, tickets, ROWS_NEED_KEYS | ROWS_QUARANTINE_DELETES)                     \
     X(KEYS_ROW_KIND, 33, keyring, 0)                                                               \
     X(CONFLICTS_ROW_KIND, 34, conflicts, ROWS_NEED_KEYS | ROWS_RECORD_DELETIONS)                   \
     X(HISTORY_ROW_KIND, 35, history, ROWS_PACKED | ROWS_QUARANTINE_DELETES)                        \

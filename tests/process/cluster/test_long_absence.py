@@ -61,7 +61,23 @@ def test_recorded_deletions_apply_before_the_node_is_ready(make_cluster, release
     assert names(away) == {"kept"}
     assert write(away, "revoked", token).status == 401
     assert write(away, "new").status == 200
-    assert away.api.metric("skein_deletions_waiting") == away.api.metric("skein_quarantined") == 0
+    assert away.api.metric("skein_deletions_waiting") == 0
+    assert away.api.call("GET", "/v1/quarantine", expect=200).json()["count"] == 0
+
+
+def test_a_ticket_key_that_no_peer_received_needs_no_operator(make_cluster):
+    cluster, _ = start(make_cluster, 2)
+    first, away = cluster
+    first.kill()
+    until(lambda: away.ctl("tickets", "rotate").returncode == 0, "the node generates a key", 30, 0.1)
+    away.kill()
+    cluster.restart(first, extra=["--node.joinWait=100ms"])
+    first.wait_ready()
+    delete_without_the_others(cluster)
+    come_back(cluster, away, join_wait="30s")
+    until(lambda: "rows are in quarantine" in first.log(), "the peer receives the old key", 30, 0.1)
+    for node in (first, away):
+        until(lambda: node.api.metric("skein_quarantined") == 0, f"{node.name} deletes the key", 30, 0.1)
 
 
 def test_a_token_without_a_record_does_not_authenticate(make_cluster):
