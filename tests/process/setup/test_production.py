@@ -135,7 +135,12 @@ def test_a_failed_upgrade_is_reported_and_the_old_process_keeps_serving(network,
         assert r1.sh(f"skeinctl get routes >/dev/null 2>&1 && {main_pid}").strip() == old
 
     fails("dpkg -i skein_*+2.deb", "the new program exited with status 1")
-    fails("echo 'nonsense: 1' >>/etc/skein/skein.yaml && dpkg -i skein_*+1.deb",
+    # The next attempt seems to start in the same second, and the journal lags until it has been read twice.
+    journald = r1.sh("systemctl show --property MainPID --value systemd-journald").strip()
+    r1.sh("mkdir late && printf '#!/bin/sh\\necho 1\\n' >late/date && printf '%s\\n' '#!/bin/sh' "
+          f"'/usr/bin/journalctl \"$@\"' 'mkdir /run/journal-read || kill -s CONT {journald}' >late/journalctl && "
+          f"chmod +x late/* && kill -s STOP {journald}")
+    fails("echo 'nonsense: 1' >>/etc/skein/skein.yaml && PATH=$PWD/late:$PATH dpkg -i skein_*+1.deb",
           "the new process exited: /etc/skein/skein.yaml:")
     shown = r1.sh("sed -i /nonsense/d /etc/skein/skein.yaml && dpkg -i skein_*+1.deb")
     assert f"from process {old} to process {r1.sh(main_pid).strip()}." in shown and "Warning" not in shown, shown
