@@ -241,7 +241,7 @@ class Node:
 
     def faults(self):
         """What a sanitizer or an assertion has said, or None."""
-        found = glob.glob(os.path.join(self.folder, "san.*"))
+        found = process_logs.sanitizer_reports(self.folder)
         if not found and os.path.exists(self.log_path):
             with open(self.log_path, "rb") as file:
                 found = _FAULTS.findall(file.read())

@@ -1,9 +1,18 @@
 """The logs of the nodes and servers that the current test uses, for the report of its failure."""
 
+import re
 from pathlib import Path
 
 _TAIL_LINES = 40
 _processes = {}  # by the path of the log
+# The helper of LeakSanitizer writes this if SIGKILL ends a process during the leak check at its exit.
+_INTERRUPTED_LEAK_CHECK = re.compile(r"(==\d+==Unable to get registers from thread \d+\.\n?)+")
+
+
+def sanitizer_reports(folder):
+    """The files in which a sanitizer has reported a fault."""
+    return [path for path in Path(folder).glob("san.*")
+            if not _INTERRUPTED_LEAK_CHECK.fullmatch(path.read_text(errors="replace"))]
 
 
 def watch(process, path):

@@ -16,6 +16,7 @@ import pytest
 from net import https_client
 from net.operations import SharedOperator
 from net.shared import SharedFleet
+from support import process_logs
 from support.cluster import BIN, _sanitizer_options
 from support.problems import assert_no_incident
 from support.wait import until
@@ -73,5 +74,5 @@ def test_a_shared_address_under_faults(show, tmp_path, monkeypatch):
         until(lambda: (now := usage(steady))[0] <= descriptors + 30 and now[1] <= 1.5 * rules,
               "descriptors and rules return to their level", 75, pause=1)
         assert_no_incident(steady, *((code, node.name) for node in victims for code in ("NodeDown", "NodeKilled")))
-    assert [report.read_text() for report in tmp_path.glob("san.*")] == []
+    assert [report.read_text() for report in process_logs.sanitizer_reports(tmp_path)] == []
     show(f"seed {SEED}, {SECONDS:g} s: {dict(counts)}")
