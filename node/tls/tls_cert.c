@@ -23,6 +23,7 @@ static struct tls_cert *cert_new(void)
     struct tls_cert *cert = mem_new(sizeof(*cert));
     atomic_init(&cert->refs, 1);
     cert->id = atomic_fetch_add_explicit(&next_id, 1, memory_order_relaxed);
+    cert->life = tls_life_new();
     return cert;
 }
 
@@ -233,6 +234,7 @@ void tls_cert_unref(struct tls_cert *cert)
     if (cert == NULL || atomic_fetch_sub_explicit(&cert->refs, 1, memory_order_acq_rel) != 1) {
         return;
     }
+    tls_life_end(cert->life);
     if (cert->part_count == 0) {
         free_own(cert);
     }

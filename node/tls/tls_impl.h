@@ -6,6 +6,7 @@
 
 #include "node/tls/tls_ctx.h"
 #include "node/tls/tls_engine.h"
+#include "node/tls/tls_life.h"
 #include "node/tls/tls_policy.h"
 
 #include <stdatomic.h>
@@ -73,11 +74,6 @@ MUST_CHECK int tls_engine_wrap(SSL *ssl, enum tls_role role, BIO *bio, struct bu
 struct tls_session *tls_engine_session(struct tls_engine *eng);
 SSL *tls_engine_ssl(const struct tls_engine *eng);
 
-/* A shared value by which a thread's cached context learns that its policy has been freed. */
-struct tls_policy_life {
-    atomic_bool is_over;
-};
-
 /* Texts in OpenSSL's own forms. */
 /* The policy, its PEM texts and that of a target are shared values. */
 struct tls_policy {
@@ -94,7 +90,7 @@ struct tls_policy {
     struct tls_policy *base;  /* with crls: the policy that owns the texts */
     int verify_depth;         /* -1: no limit */
     uint8_t digest[TLS_DIGEST_BYTES];
-    struct tls_policy_life *life;
+    struct tls_life *life;
 };
 
 struct tls_target {
@@ -109,6 +105,7 @@ struct tls_target {
     uint8_t allowances;
     int verify_depth; /* -1: no limit */
     uint8_t digest[TLS_DIGEST_BYTES];
+    struct tls_life *life;
 };
 
 /* One chain and its key as DER, in one block of the certificate's. */
@@ -130,6 +127,7 @@ struct tls_cert {
     atomic_uint refs;
     atomic_bool was_accepted;
     uint64_t id;
+    struct tls_life *life;
     size_t pair_count;
     struct tls_pair pairs[TLS_CERT_PAIRS_MAX];
     struct tls_cert_info info;                  /* its texts are owned */

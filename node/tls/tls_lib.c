@@ -86,7 +86,8 @@ void tls_lib_free(struct tls_lib *lib)
 
 /* ---- what is kept ---- */
 
-static struct tls_item *cache_find(struct tls_cache *cache, const void *key, size_t len)
+static struct tls_item *cache_find(struct tls_cache *cache, const void *key, size_t len,
+                                   struct tls_life *life)
 {
     struct tls_item *item = NULL;
     HASH_FIND(hh, cache->items, key, len, item);
@@ -94,18 +95,41 @@ static struct tls_item *cache_find(struct tls_cache *cache, const void *key, siz
         DL_DELETE(cache->order, item);
         DL_PREPEND(cache->order, item);
     }
+    if (item != NULL && item->life->is_over) { /* an equal object has replaced the freed one */
+        shared_unref(item->life);
+        item->life = shared_ref(life);
+    }
     return item;
 }
 
-/* A new one, in front; connections keep what they need of one that is dropped. */
-static struct tls_item *cache_add(struct tls_cache *cache, const void *key, size_t len)
+/* Items of freed objects would keep old CRLs, CA bundles and private keys in memory. */
+static void drop_unused(struct tls_cache *cache)
 {
+    uint64_t ended_count = tls_life_ended_count();
+    if (cache->ended_count == ended_count) {
+        return;
+    }
+    cache->ended_count = ended_count;
+    for (struct tls_item *item = cache->order, *next = NULL; item != NULL; item = next) {
+        next = item->next;
+        if (item->life->is_over) {
+            item_free(cache, item);
+        }
+    }
+}
+
+/* A new one, in front; connections keep what they need of one that is dropped. */
+static struct tls_item *cache_add(struct tls_cache *cache, const void *key, size_t len,
+                                  struct tls_life *life)
+{
+    drop_unused(cache);
     if (cache->count == cache->max) {
         item_free(cache, cache->order->prev); /* the tail */
     }
     struct tls_item *item = mem_new(sizeof(*item));
     ASSERT(len <= sizeof(item->key));
     memcpy(item->key, key, len);
+    item->life = shared_ref(life);
     HASH_ADD(hh, cache->items, key, (unsigned)len, item);
     DL_PREPEND(cache->order, item);
     cache->count++;
@@ -117,11 +141,11 @@ static struct tls_item *cache_add(struct tls_cache *cache, const void *key, size
 /* Half a millisecond at the first use. */
 struct tls_item *tls_lib_cert(struct tls_lib *lib, const struct tls_cert *cert)
 {
-    struct tls_item *item = cache_find(&lib->certs, &cert->id, sizeof(cert->id));
+    struct tls_item *item = cache_find(&lib->certs, &cert->id, sizeof(cert->id), cert->life);
     if (item != NULL) {
         return item;
     }
-    item = cache_add(&lib->certs, &cert->id, sizeof(cert->id));
+    item = cache_add(&lib->certs, &cert->id, sizeof(cert->id), cert->life);
     lib->parsed++;
     for (size_t i = 0; i < cert->pair_count; i++) {
         enum tls_cert_part part;
@@ -158,35 +182,19 @@ bool tls_lib_attach_cert(SSL *ssl)
     return good;
 }
 
-/* Each new CRL gives a new context, and the earlier ones would keep their lists in memory. */
-static void drop_unused_servers(struct tls_cache *cache)
-{
-    for (struct tls_item *item = cache->order, *next = NULL; item != NULL; item = next) {
-        next = item->next;
-        if (item->life->is_over) {
-            item_free(cache, item);
-        }
-    }
-}
-
 SSL_CTX *tls_lib_server(struct tls_lib *lib, const struct tls_policy *policy, bool is_quic)
 {
     uint8_t digest[TLS_DIGEST_BYTES];
     memcpy(digest, tls_policy_digest(policy), sizeof(digest));
     digest[0] ^= is_quic; /* QUIC has its own context */
-    struct tls_item *server = cache_find(&lib->servers, digest, TLS_DIGEST_BYTES);
+    struct tls_item *server = cache_find(&lib->servers, digest, TLS_DIGEST_BYTES, policy->life);
     if (server == NULL) {
         SSL_CTX *ctx = is_quic ? tls_make_quic_server(lib, policy) : tls_make_server(lib, policy);
         if (ctx == NULL) {
             return NULL;
         }
-        drop_unused_servers(&lib->servers);
-        server = cache_add(&lib->servers, digest, TLS_DIGEST_BYTES);
+        server = cache_add(&lib->servers, digest, TLS_DIGEST_BYTES, policy->life);
         server->ctx = ctx;
-    }
-    if (server->life == NULL || server->life->is_over) {
-        shared_unref(server->life);
-        server->life = shared_ref(policy->life);
     }
     return server->ctx;
 }
@@ -248,13 +256,13 @@ int tls_lib_connect(struct tls_lib *lib, struct tls_target *target, struct tls_r
 {
     tls_err_clear();
     const uint8_t *digest = tls_target_digest(target);
-    struct tls_item *client = cache_find(&lib->clients, digest, TLS_DIGEST_BYTES);
+    struct tls_item *client = cache_find(&lib->clients, digest, TLS_DIGEST_BYTES, target->life);
     if (client == NULL) {
         SSL_CTX *ctx = tls_make_client(lib, target);
         if (ctx == NULL) {
             return tls_err_take(err, RC_INVALID, "TLS towards the endpoint cannot be set up");
         }
-        client = cache_add(&lib->clients, digest, TLS_DIGEST_BYTES);
+        client = cache_add(&lib->clients, digest, TLS_DIGEST_BYTES, target->life);
         client->ctx = ctx;
     }
     SSL *ssl = SSL_new(client->ctx);

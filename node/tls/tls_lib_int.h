@@ -19,7 +19,7 @@ enum { TICKET_DERIVED_MAX = 256 };
 struct tls_item {
     uint8_t key[TLS_DIGEST_BYTES];
     SSL_CTX *ctx;
-    struct tls_policy_life *life; /* of a server's context: that of a policy that has used it */
+    struct tls_life *life; /* of a policy, a target or a certificate that has used it */
     size_t pair_count;
     struct tls_parsed pairs[TLS_CERT_PAIRS_MAX];
     struct tls_item *prev; /* utlist: by last use */
@@ -28,6 +28,7 @@ struct tls_item {
 };
 
 struct tls_cache {
+    uint64_t ended_count; /* tls_life_ended_count at the last search for unused items */
     struct tls_item *items;
     struct tls_item *order; /* the last used one first */
     size_t count;

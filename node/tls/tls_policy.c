@@ -301,8 +301,7 @@ static int share_pem(struct pem_type *type, const char *pem, char **ret_text, st
 static void policy_deinit(void *value)
 {
     struct tls_policy *policy = value;
-    policy->life->is_over = true;
-    shared_unref(policy->life);
+    tls_life_end(policy->life);
     if (policy->base != NULL) {
         shared_unref(policy->base);
         shared_unref(policy->crls);
@@ -317,7 +316,6 @@ static void policy_deinit(void *value)
 }
 
 static struct shared_type policies = {.deinit = policy_deinit};
-static struct shared_type lives;
 
 /* Returns a policy that is not published. `ca` and `crl` come from share_pem. */
 static int make_policy(const struct tls_policy_spec *spec, char *ca, char *crl,
@@ -330,7 +328,7 @@ static int make_policy(const struct tls_policy_spec *spec, char *ca, char *crl,
         return tls_err_take(err, RC_NO_MEMORY, "no TLS context");
     }
     struct tls_policy *policy = shared_new(&policies, sizeof(*policy));
-    policy->life = shared_new(&lives, sizeof(*policy->life));
+    policy->life = tls_life_new();
     int rc = set_lists(policy, spec, probe, err);
     SSL_CTX_free(probe);
     if (rc != RC_OK) {
@@ -436,7 +434,7 @@ struct tls_policy *tls_policy_with_crls(struct tls_policy *policy, struct tls_cr
     ASSERT(policy->client_auth != TLS_CLIENT_AUTH_OFF);
     result = shared_new(&policies, sizeof(*result));
     *result = *policy;
-    result->life = shared_new(&lives, sizeof(*result->life));
+    result->life = tls_life_new();
     result->base = shared_ref(policy);
     result->crls = shared_ref(crls);
     result->client_crl = NULL;
@@ -481,6 +479,7 @@ static struct tls_target *make_target(const struct tls_target_spec *spec, struct
                                       char *ca)
 {
     struct tls_target *target = mem_new(sizeof(*target));
+    target->life = tls_life_new();
     atomic_init(&target->refs, 1);
     target->policy = policy;
     target->verify = spec->verify;
@@ -590,6 +589,7 @@ void tls_target_unref(struct tls_target *target)
     if (target == NULL || atomic_fetch_sub_explicit(&target->refs, 1, memory_order_acq_rel) != 1) {
         return;
     }
+    tls_life_end(target->life);
     tls_policy_unref(target->policy);
     tls_cert_unref(target->client_cert);
     for (size_t i = 0; i < target->alt_name_count; i++) {

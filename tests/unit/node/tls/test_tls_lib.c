@@ -758,6 +758,33 @@ static void test_the_context_of_a_freed_policy_goes_with_the_next_new_one(void *
     end(&stage);
 }
 
+static void test_freed_certificates_and_targets_go_with_the_next_new_one(void **state)
+{
+    (void)state;
+    struct stage stage;
+    begin(&stage);
+    assert_non_null(tls_lib_cert(stage.nodes[0], stage.other));
+    static const char *const names[] = {"a.test", "b.test", "c.test", "d.test"};
+    for (size_t i = 0; i < 4; i++) {
+        char *chain = NULL;
+        struct tls_accept accept = plain_accept(&stage);
+        accept.cert = make_cert(&names[i], 1, &chain);
+        struct tls_target *target = target_of(&stage, names[i], TLS_VERIFY_NONE, NULL);
+        struct pair pair;
+        open_pair(&pair, &stage, 0, &accept, target, NULL);
+        talk(&pair);
+        close_pair(&pair);
+        assert_int_equal(stage.nodes[0]->certs.count, 2);
+        assert_int_equal(stage.client->clients.count, 1);
+        tls_target_unref(target);
+        tls_cert_unref(accept.cert);
+        mem_free(chain);
+    }
+    assert_non_null(tls_lib_cert(stage.nodes[0], stage.other));
+    assert_int_equal(stage.nodes[0]->parsed, 5); /* the one that still exists was parsed once */
+    end(&stage);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -777,6 +804,7 @@ int main(void)
         cmocka_unit_test(test_an_unusable_certificate_is_an_internal_failure),
         cmocka_unit_test(test_caches_are_bounded),
         cmocka_unit_test(test_the_context_of_a_freed_policy_goes_with_the_next_new_one),
+        cmocka_unit_test(test_freed_certificates_and_targets_go_with_the_next_new_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
