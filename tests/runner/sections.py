@@ -36,7 +36,7 @@ def builds(mode):
         "quick": {"quick": "build quick small_tests"},
         "merge": {"asan": "build asan small_tests",
                   "release": "build release -DSKEIN_TESTS=OFF process_tests gates skein_sim"},
-        "long": {"tsan": commands["tsan"] + " threaded_tests link_relay heap_report skein-waf"},
+        "long": {"tsan": commands["tsan"] + " threaded_tests link_relay heap_report netprobe skein-waf"},
     }.get(mode, {})
 
 
