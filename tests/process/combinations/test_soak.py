@@ -46,8 +46,9 @@ BOUNDS = {
     "disk": 2 * DATABASE + 2 * MIB,  # reference/protection.md: the file `reserve` is 2 MiB larger than the database
     "audit log": (2 * 16 + 4) * MIB,  # guides/security.md; it grows with each write until it is rotated
 }
-# Caches and the history fill during the first minutes, so only a longer run can show a leak.
+# Caches fill during the first minutes, so only a longer run can show a leak.
 GROWTH_FROM_S, GROWTH_PARTS = 600, 5
+DISK_GROWTH_FROM_S = 1800  # the history of the on-demand certificates takes a quarter of an hour to fill
 # The traffic rests after each of these parts. The last rest may find this much more on the heap than the one before.
 PARTS, HEAP_ALLOWED = 4, 1.03
 FEATURE_PAUSE_S = 5
@@ -139,8 +140,11 @@ def check_growth(site, samples, show):
     The size of a restarted node's write-ahead log (WAL) follows the random time since its last start.
     """
     steady = {node.name for node in site.steady}
+    names = [name for name in GROWTH_ALLOWED
+             if applies(site, name) and SECONDS >= (DISK_GROWTH_FROM_S if "disk" in name else GROWTH_FROM_S)]
+    show(f"growth is checked for: {', '.join(names) or 'nothing, because the run is too short'}")
     for (node, name), series in samples.items():
-        if name in GROWTH_ALLOWED and applies(site, name) and (node in steady or name != "disk"):
+        if name in names and (node in steady or name != "disk"):
             values = [value for time, value in series if time >= series[-1][0] - SECONDS / 2]
             size = len(values) // GROWTH_PARTS
             medians = [statistics.median(values[part * size:][:size]) for part in range(GROWTH_PARTS)]
@@ -273,8 +277,7 @@ def test_five_nodes_under_traffic_and_faults(link, make_site, show):
         check_heaps(site, heaps)
     check_silence(site)
     check_exits(site)
-    if SECONDS >= GROWTH_FROM_S:
-        check_growth(site, samples, show)
+    check_growth(site, samples, show)
     check_counts(site, journal.evaluate()[0])
     excused, failures = journal.evaluate()
     show(f"seed {SEED}, {SECONDS:g} s: {dict(sorted(journal.counts.items()))}")
@@ -282,7 +285,6 @@ def test_five_nodes_under_traffic_and_faults(link, make_site, show):
     for name in sorted({name for _, name in samples}):
         peaks = ", ".join(f"{max(value for _, value in samples[node.name, name]):,.0f}" for node in site)
         show(f"peak {name}: {peaks}" + (f" of {BOUNDS[name]:,.0f}" if name in BOUNDS and applies(site, name) else ""))
-    show(f"growth was {'checked' if SECONDS >= GROWTH_FROM_S else f'not checked, which takes {GROWTH_FROM_S} s'}")
     if failures:
         totals = collections.Counter(failure.check for failure in failures)
         pytest.fail("\n".join([f"{dict(totals)}; logs are in {site.folder}", *map(journal.describe, failures)]), False)
