@@ -136,7 +136,7 @@ static void describe_request(const struct filter *filter, const struct original_
     http_fields_add(list, "X-Original-URL", url->whole);
     http_fields_add(list, "X-Forwarded-For", client);
     http_fields_add(list, "X-Real-IP", client);
-    const struct policy_base *base = worker_settings(filter->exchange->worker)->base;
+    const struct policy_base *base = filter->exchange->base;
     if (base != NULL && base->request_id_header != NULL) {
         add_span(list, base->request_id_header, filter->exchange->request_id,
                  filter->exchange->request_id_len);

@@ -9,7 +9,6 @@
 #include "node/proxy/cache/cache_request.h"
 #include "node/proxy/cache/cache_response.h"
 #include "node/proxy/exchange/filter_table.h"
-#include "node/proxy/exchange/suspension.h"
 #include "node/proxy/filter/headers.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -197,9 +196,7 @@ static void explain(const struct filter *filter, const struct cache_query *query
 static enum reason on_send(struct filter *filter)
 {
     struct exchange *exchange = filter->exchange;
-    const struct policy_base *base = exchange->suspension != NULL
-                                         ? exchange->suspension->base
-                                         : worker_settings(exchange->worker)->base;
+    const struct policy_base *base = exchange->base;
     struct cache_query query = {.config = filter->config,
                                 .scratch = filter_worker_state(exchange->worker, filter->row)};
     struct cache_key_rules rules = query.config->key;

@@ -139,7 +139,7 @@ struct exchange {
     struct endpoint *endpoint; /* its in-flight count; kept by the upstream connection */
 
     const struct policy *policy;   /* of rule; NULL: it asks for nothing */
-    struct policy_base *base;      /* a reference; NULL: Settings ask for nothing of responses */
+    struct policy_base *base;      /* a reference to the Settings of its arrival, if needed */
     struct chunk *kept;            /* the states of filters (filter.c) */
     struct proxy_trace *trace;     /* set only in a dry run for explain */
     struct suspension *suspension; /* set while a filter waits (suspension.h) */

@@ -113,10 +113,8 @@ static enum reason admit(struct exchange *exchange, const struct exchange_reques
     if (exchange->policy == NULL && exchange->base == NULL) {
         return REASON_NONE;
     }
-    if (exchange->policy != NULL && exchange->policy->chain.phases[FILTER_UNAVAILABLE] != 0 &&
-        exchange->suspension == NULL) {
-        filters_keep_settings(exchange, base); /* exchange_reroute builds the head again */
-    }
+    /* The node's Settings can change at any moment, so a route's filters read exchange->base. */
+    filters_keep_settings(exchange, base);
     exchange->secure = exchange->secure || request->peer->secure;
     return filters_on_request(exchange, request, path, answer);
 }
@@ -417,7 +415,7 @@ enum reason exchange_route(struct exchange *exchange, const struct exchange_requ
     enum reason reason = REASON_NONE;
     if (UNLIKELY(exchange->suspension != NULL)) {
         path = exchange->suspension->copy->path;
-        base = exchange->suspension->base;
+        base = exchange->base;
         crash_attribute(exchange->crash_subject);
     } else {
         reason = find_rule(exchange, request, settings, &path, answer);

@@ -9,7 +9,6 @@
 
 static void suspension_free(struct suspension *suspension)
 {
-    policy_base_unref(suspension->base);
     mem_free(suspension->copy);
     mem_free(suspension);
 }
@@ -49,11 +48,6 @@ void filter_suspend(const struct filter *filter, uint32_t timeout_ms, enum reaso
     suspension->exchange = exchange;
     suspension->row = filter->row;
     suspension->timeout_reason = timeout_reason;
-    suspension->base = exchange->suspension != NULL ? exchange->suspension->base
-                                                    : worker_settings(exchange->worker)->base;
-    if (suspension->base != NULL) {
-        policy_base_ref(suspension->base);
-    }
     suspension_end(exchange);
     exchange->suspension = suspension;
     suspension->timer =

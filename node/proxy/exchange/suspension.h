@@ -12,7 +12,6 @@
 struct suspension {
     struct exchange *exchange; /* NULL: it ended while the task was queued or running */
     struct request_copy *copy;
-    struct policy_base *base;      /* a reference to the Settings that the request began with */
     unsigned row;                  /* the filter that waits */
     struct request_buffer *buffer; /* set while it reads the body (request_buffer.h) */
     enum reason timeout_reason;

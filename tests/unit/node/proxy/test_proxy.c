@@ -3,11 +3,16 @@
  * the wire is tested at length by tests/process/http/test_proxy_*.py; here is each path once.
  */
 #include "node/proxy/api/proxy.h"
+#include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/filter_table.h"
+#include "node/proxy/worker/proxy_int.h"
 #include "tests/support/receive.h"
 #include "tests/support/unit.h"
+#include "tests/unit/node/proxy/specs.h"
 
 #include <errno.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -385,6 +390,86 @@ static void test_access_log(void **state)
     unlink(path);
 }
 
+static sem_t worker_has_paused, worker_may_continue;
+
+/* Replaces a request hook, and pauses the worker in the middle of routing. */
+static enum reason pause_worker(struct filter *filter)
+{
+    sem_post(&worker_has_paused);
+    sem_wait(&worker_may_continue);
+    return filter_table[filter->row]->on[FILTER_REQUEST](filter);
+}
+
+static void set_settings(const char *yaml)
+{
+    struct proxy_defaults defaults = config_make(&front).defaults;
+    defaults.spec = DEFAULTS_OF(yaml)->spec;
+    proxy_set_defaults(proxy, &defaults);
+}
+
+/* Sends a request for which the Settings change after its arrival. */
+static const char *ask_during_change(int fd, const char *settings, const char *head,
+                                     const char *body)
+{
+    assert_true(send(fd, head, strlen(head), MSG_NOSIGNAL) > 0);
+    sem_wait(&worker_has_paused);
+    set_settings(settings);
+    sem_post(&worker_may_continue);
+    assert_true(send(fd, body, strlen(body), MSG_NOSIGNAL) >= 0);
+    return ask(fd, "", "\n.\n");
+}
+
+static void test_a_request_keeps_the_settings_of_its_arrival(void **state UNUSED)
+{
+    static const struct filter_ops *table[FILTER_ROWS + 1];
+    static struct filter_ops pausing;
+    memcpy((void *)table, (const void *)filter_table, sizeof(table));
+    pausing = *table[FILTER_ROW_deny_methods];
+    pausing.on[FILTER_REQUEST] = pause_worker;
+    table[FILTER_ROW_deny_methods] = &pausing;
+    sem_init(&worker_has_paused, 0, 0);
+    sem_init(&worker_may_continue, 0, 0);
+
+    struct origin origin;
+    origin_start(&origin,
+                 "HTTP/1.1 200 OK\r\nCache-Control: max-age=60\r\nContent-Length: 3\r\n\r\n\n.\n");
+    start("off");
+    endpoints(&origin.addr, 1);
+    proxy->catalog.filters = table;
+    const struct proxy_target target = {.backend = backend, .weight = 1};
+    const struct proxy_rule rule = {
+        .route = "ns/r",
+        .path = "/",
+        .targets = &target,
+        .target_count = 1,
+        .policy =
+            POLICY_OF("{to: [{backend: b}], denyMethods: [TRACE], bufferChunkedRequests: true,"
+                      " cache: {}, errorPages: [{status: 500, body: \"\\n.\\n\"}]}")};
+    assert_int_equal(proxy_host_set(proxy, PROXY_TABLE_DEFAULT, "a.test", &rule, 1, NULL, NULL),
+                     RC_OK);
+    int fd = dial();
+
+    /* The request waits for its body, and no filter has evaluated the new condition. */
+    const char *text = ask_during_change(
+        fd, "{headers: {request: [{name: X-New, value: a, when: {methods: [POST]}}]}}",
+        "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n", "0\r\n\r\n");
+    assert_non_null(strstr(text, "HTTP/1.1 200 OK\r\n"));
+    assert_non_null(strstr(origin.seen, "Content-Length: 0\r\n"));
+    assert_null(strstr(origin.seen, "X-New"));
+
+    /* The endpoint sees X-Role, so its response is not one for the requests that lose it. */
+    static const char admin[] = "GET /x HTTP/1.1\r\nHost: a.test\r\nX-Role: admin\r\n\r\n";
+    static const char deleting[] = "{headers: {request: [{name: X-Role, action: Delete}]}}";
+    set_settings("{}");
+    (void)ask_during_change(fd, deleting, admin, "");
+    assert_non_null(strstr(origin.seen, "X-Role: admin\r\n"));
+    (void)ask_during_change(fd, deleting, GET, "");
+    assert_null(strstr(origin.seen, "X-Role"));
+    close(fd);
+    stop();
+    origin_stop(&origin);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -397,6 +482,7 @@ int main(void)
         cmocka_unit_test(test_stop_with_everything_open),
         cmocka_unit_test(test_port_in_use),
         cmocka_unit_test(test_access_log),
+        cmocka_unit_test(test_a_request_keeps_the_settings_of_its_arrival),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
