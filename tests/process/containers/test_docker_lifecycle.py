@@ -191,10 +191,10 @@ def test_the_agent_changes_nodes_repairs_edits_and_needs_no_events(make_fleet, c
     fleet.await_status(200)
 
 
-def longest_idle_port(node):
-    """The local port of the connection to the admin API that has sent nothing for the longest time."""
+def watch_port(node):
+    """The local port of the agent's watch, whose only request is shorter than any other."""
     shown = subprocess.check_output(["ss", "-HOtni", "state", "established", f"dport = :{node.admin_port}"], text=True)
-    return max((int(ms), port) for port, ms in re.findall(r"127.0.0.1:(\d+) .* lastsnd:(\d+)", shown))[1]
+    return min((int(size), port) for port, size in re.findall(r"127.0.0.1:(\d+) .* bytes_sent:(\d+)", shown))[1]
 
 
 def test_the_agent_notices_a_dead_watch_without_a_request(make_fleet, make_cluster):
@@ -203,7 +203,7 @@ def test_the_agent_notices_a_dead_watch_without_a_request(make_fleet, make_clust
         fleet = make_fleet(make_cluster(3, workers=1).start())
         fleet.machine()
         agent, = fleet.agents
-        gossip_filter.drop(f"tcp dport {longest_idle_port(fleet.node)}", f"tcp dport {fleet.nodes[1].admin_port}")
+        gossip_filter.drop(f"tcp dport {watch_port(fleet.node)}", f"tcp dport {fleet.nodes[1].admin_port}")
         until(lambda: agent.log().count("connected to Skein") == 2, "the agent connects again", 60)
         assert "Connection timed out" in agent.log() and "the watch is silent" not in agent.log()
         waited_ms = re.search(rf":{fleet.nodes[1].admin_port} error=.* after (\d+) m", agent.log())[1]
