@@ -65,8 +65,9 @@ def test_recorded_deletions_apply_before_the_node_is_ready(make_cluster, release
     assert away.api.call("GET", "/v1/quarantine", expect=200).json()["count"] == 0
 
 
-def test_a_ticket_key_that_no_peer_received_needs_no_operator(make_cluster):
-    cluster, _ = start(make_cluster, 2)
+@pytest.mark.parametrize("release", [None, pytest.param(releases.FIFTH, marks=pytest.mark.latest_release)])
+def test_a_ticket_key_that_no_peer_received_needs_no_operator(make_cluster, release):
+    cluster, _ = start(make_cluster, 2, release)
     first, away = cluster
     first.kill()
     until(lambda: away.ctl("tickets", "rotate").returncode == 0, "the node generates a key", 30, 0.1)
