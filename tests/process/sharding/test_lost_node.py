@@ -93,7 +93,9 @@ class ForwardingLab:
     def hold(self, kind):
         """Returns the path and the client of a request that waits at the origin and has passed n1 and n2."""
         host = {"tls": "tls.test", "solo": "solo.test"}.get(kind, "a.test")
-        for number in itertools.islice(self.numbers, 200):
+        # While n2 holds a request and the other owners are idle, it gets only one in owners ** 2.
+        owners = len(self.lab.nodes) - 1
+        for number in itertools.islice(self.numbers, 50 * owners ** 2):
             path, client = f"/hold/{kind}/{number}", self.dial(kind)
             if kind == "h2":
                 client = (client, client.open(path))
