@@ -55,9 +55,12 @@ static int on_head(llhttp_t *parser)
     struct accepted *connection = parser->data;
     ASSERT(connection->id < REQUESTS_MAX);
     bool *has_arrived = &was_posted[connection->id][connection->endpoint == ENDPOINT_MIRROR];
-    ASSERT(!*has_arrived);
-    /* An endpoint that has sent its FIN only discards its input, so the node may repeat this. */
-    *has_arrived = parser->method == HTTP_POST && !connection->conduit.is_half_closed;
+    /* An endpoint that has sent its FIN only discards its input, so the node may repeat the
+     * request. The repetition may even be read first. */
+    if (!connection->conduit.is_half_closed) {
+        ASSERT(!*has_arrived);
+        *has_arrived = parser->method == HTTP_POST;
+    }
     connection->arrival = connection->conduit.half_closes ? 0 : ++arrivals;
     return 0;
 }
