@@ -5,6 +5,7 @@
  */
 #include "tests/fuzz/support/target.h"
 
+#include "node/base/endpoint_addr.h"
 #include "node/base/mem.h"
 #include "node/proxy/trace/span_encode.h"
 #include "proto/codec/utf8.h"
@@ -80,6 +81,9 @@ static void check_span(const uint8_t *data, size_t size, enum span_type type)
     struct span_record *record = mem_new(sizeof(*record) + SPAN_TEXTS_BYTES_MAX);
     record->type = (uint8_t)type;
     record->status = (uint16_t)(size % 1000);
+    /* Only the record of a Unix socket has no port. */
+    size_t scheme_len = strlen(SOCKET_SCHEME);
+    record->port = size >= scheme_len && memcmp(data, SOCKET_SCHEME, scheme_len) == 0 ? 0 : 80;
     for (size_t i = 0, at = 0; i < SPAN_TEXTS; at += record->lens[i++]) {
         size_t max = i == SPAN_TEXT_TARGET ? SPAN_TARGET_MAX : SPAN_TEXT_MAX;
         record->lens[i] = (uint16_t)MIN(size, max);
