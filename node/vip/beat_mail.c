@@ -143,10 +143,11 @@ static bool is_address(const struct beat_address *address)
            address->scan.used.bytes[STEER_REST / 8] <= 1;
 }
 
+/* The thread uses the ID 0 for "no node". */
 static bool is_member(const struct claim_member *member, const struct beat_member *route)
 {
-    return is_flag(&member->is_up) && is_flag(&member->counts) && is_flag(&member->ready) &&
-           is_flag(&member->in_step) && is_flag(&route->has_reports) &&
+    return member->id != 0 && is_flag(&member->is_up) && is_flag(&member->counts) &&
+           is_flag(&member->ready) && is_flag(&member->in_step) && is_flag(&route->has_reports) &&
            is_ip_or_unset(&route->addr);
 }
 
