@@ -32,7 +32,9 @@ coverage() {
     local found=${SKEIN_FUZZ_INPUTS:-$build/../fuzz/fuzz-results}/$1 depth=${build//[!\/]/}
     local folders=("$here/corpus/$1")
     [ ! -d "$found" ] || folders+=("$found")
-    GCOV_PREFIX=$results/counters GCOV_PREFIX_STRIP=${#depth} "$build/fuzz/fuzz_$1" "${folders[@]}"
+    local -x GCOV_PREFIX=$results/counters GCOV_PREFIX_STRIP=${#depth}
+    [ "$1" != gzip ] || "$build/unit/gzip_with_zlib" "${folders[@]}" || return
+    "$build/fuzz/fuzz_$1" "${folders[@]}"
 }
 
 default_seconds() {
