@@ -3,6 +3,7 @@
  * Certificates, keys, CAs, CRLs and OCSP responses in every role, through a real node. The input
  * is a JSON object of PEM texts: chain, key, ca, crl, and ocsp with any label. The node is given
  * them as objects. Then a client and an endpoint present the same chain in real handshakes.
+ * The member `names` is the Backend's subjectAltNames.
  * The CRL is also read as the response of a server, as PEM and as DER.
  */
 #include "tests/fuzz/support/target.h"
@@ -68,9 +69,10 @@ static bool apply_certificate(const json_t *input)
 static bool apply_route(const json_t *input, bool has_certificate)
 {
     const char *ca = field(input, "ca"), *certificate = has_certificate ? "a" : NULL;
-    json_t *backend = json_pack("{s[{ss}] s{sb ss* ss ss*}}", "endpoints", "address",
-                                "127.0.0.1:9001", "tls", "enabled", true, "ca", ca, "serverName",
-                                "a.test", "clientCertificate", certificate);
+    json_t *backend =
+        json_pack("{s[{ss}] s{sb ss* ss ss* sO*}}", "endpoints", "address", "127.0.0.1:9001", "tls",
+                  "enabled", true, "ca", ca, "serverName", "a.test", "clientCertificate",
+                  certificate, "subjectAltNames", json_object_get(input, "names"));
     json_t *tls =
         json_pack("{ss ss* s{ss ss* ss*}}", "termination", "Edge", "certificate", certificate,
                   "clientAuth", "policy", "Optional", "ca", ca, "crl", field(input, "crl"));

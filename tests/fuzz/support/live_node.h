@@ -17,6 +17,7 @@ enum live_port {
     PORT_GOSSIP = 7946,
     PORT_FORWARDED = 7947,
     PORT_ADMIN = 7980,
+    PORT_DNS = 8053, /* while a DnsZone exists */
     PORT_HTTP = 8080,
     PORT_LISTENER = 8081, /* for a Listener object */
     PORT_HTTPS = 8443,
