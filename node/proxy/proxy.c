@@ -302,7 +302,9 @@ static void proxy_discard(struct proxy *proxy)
     range_budget_deinit(&proxy->ranges);
     proxy->worker_count = 0;
     settings_free(atomic_load_explicit(&proxy->settings, memory_order_relaxed));
+    settings_free(proxy->next_settings);
     tls_settings_free(atomic_load_explicit(&proxy->tls, memory_order_relaxed));
+    tls_settings_free(proxy->next_tls);
     challenges_free(atomic_load_explicit(&proxy->challenges, memory_order_relaxed));
     name_certs_free(proxy->name_certs);
     tls_ring_free(atomic_load_explicit(&proxy->tickets, memory_order_relaxed));
@@ -529,6 +531,21 @@ static bool starts_to_require_certificate(const struct tls_policy *now,
            (before == NULL || !tls_policy_requires_certificate(before));
 }
 
+void proxy_publish_tls(struct proxy *proxy)
+{
+    struct tls_settings *tls = proxy->next_tls;
+    if (tls == NULL) {
+        return;
+    }
+    proxy->next_tls = NULL;
+    struct tls_settings *old = atomic_exchange_explicit(&proxy->tls, tls, memory_order_seq_cst);
+    if (old != NULL) {
+        proxy->has_new_tls_demand |=
+            starts_to_require_certificate(tls->how.policy, old->how.policy);
+        qsbr_defer(&proxy->catalog.qsbr, &old->retired, tls_settings_release);
+    }
+}
+
 void proxy_set_tls(struct proxy *proxy, const struct proxy_tls *how)
 {
     struct tls_settings *tls =
@@ -549,10 +566,10 @@ void proxy_set_tls(struct proxy *proxy, const struct proxy_tls *how)
         tls_cert_ref(how->cert);
     }
     tls_policy_ref(how->policy);
-    struct tls_settings *old = atomic_exchange_explicit(&proxy->tls, tls, memory_order_seq_cst);
-    if (old != NULL) {
-        proxy->has_new_tls_demand |= starts_to_require_certificate(how->policy, old->how.policy);
-        qsbr_defer(&proxy->catalog.qsbr, &old->retired, tls_settings_release);
+    tls_settings_free(proxy->next_tls); /* no worker has seen them */
+    proxy->next_tls = tls;
+    if (!proxy->catalog.in_transaction || proxy->tls == NULL) {
+        proxy_publish_tls(proxy);
     }
     reconnect_after_tls_change(proxy);
     proxy_reclaim(proxy);

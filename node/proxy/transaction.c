@@ -21,12 +21,13 @@ static void commit(struct proxy *proxy, bool is_atomic)
     struct catalog *catalog = &proxy->catalog;
     catalog->in_transaction = false;
     if (catalog->changed_backends == NULL && catalog->hosts.change_count == 0 &&
-        proxy->next_settings == NULL) {
+        proxy->next_settings == NULL && proxy->next_tls == NULL) {
         return;
     }
     struct host_table *table = hosts_prepare(&catalog->hosts, is_atomic);
     backends_publish(catalog);
     proxy_publish_settings(proxy);
+    proxy_publish_tls(proxy);
     hosts_publish(&catalog->hosts, table);
     backends_retire(catalog);
     proxy_reclaim(proxy);

@@ -724,6 +724,12 @@ void host_tls_plan(struct routing *routing, struct host *host, struct host_tls_p
         decider->tls_lost = true;
         warn(decider, mem_printf("spec.tls: %s", err.text));
     }
+    if (!compile_tls_has_policy(tls) && routing->tls_policy != NULL &&
+        tls_policy_asks_for_certificate(routing->tls_policy)) {
+        /* The rules have the subjects of Settings, so their CAs must change with the same store. */
+        ret_plan->tls.policy = routing->tls_policy;
+        tls_policy_ref(routing->tls_policy);
+    }
     settle_losers(routing, host, decider, ret_plan->tls.policy);
     settle_certificate(routing, host, decider, &ret_plan->tls);
     if (ret_plan->tls.cert != NULL) {
@@ -752,7 +758,8 @@ bool host_inspect_tls(struct routing *routing, struct host *host)
     }
     struct host_tls_plan plan;
     host_tls_plan(routing, host, &plan);
-    bool is_cheap = host->route_count <= CHEAP_ROUTES_MAX && plan.tls.policy == NULL;
+    bool is_cheap = host->route_count <= CHEAP_ROUTES_MAX &&
+                    (plan.tls.policy == NULL || plan.tls.policy == routing->tls_policy);
     host_tls_deinit(&plan);
     return is_cheap;
 }

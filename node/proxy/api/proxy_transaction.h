@@ -1,10 +1,11 @@
 /*
  * Publishes several changes to the workers together.
  *
- * Between the two calls, proxy_host_set, backend_set and proxy_set_defaults only prepare their
- * changes, and the workers keep serving the previous state. The commit switches all hosts with one
- * store, so a request can never match a new wildcard while an exact host is still missing. Backends
- * and defaults switch immediately before. Thread: the control thread.
+ * Between the two calls, proxy_host_set, backend_set, proxy_set_defaults and proxy_set_tls (except
+ * for its first call) only prepare their changes, and the workers keep serving the previous state.
+ * The commit switches all hosts with one store, so a request can never match a new wildcard while
+ * an exact host is still missing. Backends and defaults switch immediately before.
+ * Thread: the control thread.
  */
 #ifndef SKEIN_NODE_PROXY_API_PROXY_TRANSACTION_H
 #define SKEIN_NODE_PROXY_API_PROXY_TRANSACTION_H

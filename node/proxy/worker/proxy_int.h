@@ -110,6 +110,7 @@ struct proxy {
     bool has_new_tls_demand;        /* see reconnect_after_tls_change */
     bool running;                   /* workers have their threads */
     struct settings *next_settings; /* until the transaction is committed; NULL: no change */
+    struct tls_settings *next_tls;  /* the same */
 };
 
 /* The port to which a client connects in order to reach this local port. */
@@ -135,6 +136,7 @@ static inline uint16_t table_public_port(const struct proxy *proxy, uint64_t tab
 }
 
 void proxy_publish_settings(struct proxy *proxy);
+void proxy_publish_tls(struct proxy *proxy);
 
 /* A listening socket for one worker: the service manager's, or a new one, which it is to keep. The
  * address gets the port. */

@@ -6,16 +6,18 @@ import json
 import ssl
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address
 
 import pytest
 from cryptography.x509 import IPAddress
 
 from support import h2, quic
-from support.api import backend, policy, route
+from support.api import backend, documents, policy, route
 from support.pooled import FAILURES, AnyEndpoint, HttpClient
 from support.ports import free_port
 from support.site import LONG_TIMEOUTS, Site
+from support.size import sized
 from support.wait import SLOW, until
 from support.x509 import crl, issue
 
@@ -342,3 +344,34 @@ def test_a_relayed_connection_ends_when_its_owner_refuses_the_host(site, host):
     host.callback(site.apply, shard(site.owner, "Forward"))
     site.apply(shard(site.front, "Refuse"))
     until(lambda: client.ask() == 200 and client.connections == 1, "the client reaches the new owner")
+
+
+def statuses_during(change, site, host, identity):
+    """The statuses on new connections while Settings change. None stands for a refused connection."""
+    statuses = set()
+    client = HttpClient(("127.0.0.1", site.owner.https_port), "h1", host.name, identity=identity)
+    with ThreadPoolExecutor(1) as pool:
+        applied = pool.submit(site.apply, settings(**change))
+        while not (statuses and applied.done()):
+            with contextlib.closing(client):
+                try:
+                    statuses.add(client.ask())
+                except FAILURES:
+                    statuses.add(None)
+        applied.result()
+    return statuses
+
+
+def test_hosts_keep_the_client_auth_of_settings_whole_while_it_changes(site, host):
+    """The other hosts only make the change take longer."""
+    others = [host.route(host=f"{i}.{host.name}", label=f"-{i}") for i in range(sized(300, 3000))]
+    host.set()
+    site.apply(*others)
+    host.callback(site.apply, settings())
+    host.callback(site.api.apply, documents(*others), "?delete=true")
+    anyone, nobody = mtls()["clientAuth"], mtls(ca=OTHER_ROOT.pem, subjects=["CN=nobody"])["clientAuth"]
+    for _ in range(sized(2, 10)):
+        site.apply(settings(clientAuth=anyone))
+        assert statuses_during({}, site, host, ANN) == {200}
+        site.apply(settings(clientAuth=anyone))
+        assert 200 not in statuses_during({"clientAuth": nobody}, site, host, EVE)
