@@ -23,6 +23,7 @@ earlier=${SKEIN_PASSED:-/dev/null} # the targets that have passed, from which te
 
 memcheck() {
     valgrind -q --error-exitcode=99 --fair-sched=yes --vgdb=no --read-inline-info=no \
+        --suppressions="$here/valgrind.supp" \
         --leak-check=full --show-leak-kinds=definite --errors-for-leak-kinds=definite \
         "$build/fuzz/fuzz_$1" "$here/corpus/$1"
 }
