@@ -172,7 +172,8 @@ def test_unavailable_ports_are_listed_and_retried(make_cluster):
             "3 of 20 ports are not open (3002, 3005-3006): this node uses port 3002 for listen.http")
         assert "2 of 20 ports" in status(node, "range", "udproutes")["message"]
         assert serves(node.tcp_host, (3000, 3019))
-        assert ["not open" in node.ctl("explain", f"tcp://:{port}").stdout for port in (3000, 3005)] == [False, True]
+        explained = [node.ctl("explain", f"tcp://:{port}").stdout for port in (3000, 3005)]
+        assert ["the port is not open" in text for text in explained] == [False, True], explained
     until(lambda: serves(node.tcp_host), "the ports open", 20, 0.2)
 
 
