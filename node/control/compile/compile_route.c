@@ -65,7 +65,9 @@ int compile_target(const Skein__BackendTls *tls, struct tls_cert *own,
 
 void *compile_make(struct compile_store *store, size_t count, size_t size)
 {
-    store->items = mem_grow(store->items, store->count + 1, sizeof(*store->items));
+    if ((store->count & (store->count - 1)) == 0) { /* 0 and powers of two: grow */
+        store->items = mem_grow(store->items, store->count * 2 + 1, sizeof(*store->items));
+    }
     store->items[store->count] = mem_array(MAX(count, (size_t)1), size);
     return store->items[store->count++];
 }
