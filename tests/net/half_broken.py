@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from net import https_client
 from net.lab import VIP, ip
 from net.tier import apply
+from support.chaos import is_sanitized
 from support.netns import named_network
 
 CLIENTS = ("ip {} 10.77.0.100", "ip6 {} fd77::64")
@@ -151,7 +152,10 @@ def long_pauses(node):
 
 @contextlib.contextmanager
 def busy_neighbors(node):
-    """The node has the lowest priority on a CPU that three programs keep busy."""
+    """The node has a low priority on a CPU that three programs keep busy.
+
+    The lowest one leaves it 0.5% of the CPU, with which a sanitizer build cannot even send its heartbeats.
+    """
     def schedule(cpus, niceness):
         for thread in map(int, os.listdir(f"/proc/{pid}/task")):
             os.sched_setaffinity(thread, cpus)
@@ -164,7 +168,7 @@ def busy_neighbors(node):
     with contextlib.ExitStack() as stack:
         for _ in range(3):
             stack.callback(stack.enter_context(subprocess.Popen(command, start_new_session=True)).terminate)
-        schedule({max(allowed)}, 19)
+        schedule({max(allowed)}, 10 if is_sanitized(node) else 19)
         stack.callback(schedule, allowed, 0)
         yield
 
