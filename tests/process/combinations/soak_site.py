@@ -5,6 +5,7 @@ import ctypes
 import os
 import signal
 import struct
+import subprocess
 import tempfile
 import zlib
 from pathlib import Path
@@ -186,6 +187,11 @@ class SoakSite(FeatureSite):
             node.process = process_logs.watch(_Successor(generations[1].pid), node.log_path)
             assert has_exited and code == 0, f"the old process {f'ended with {code}' if has_exited else 'stayed'}"
             node.wait_ready()
+
+    @staticmethod
+    def sockets(node):
+        lines = subprocess.check_output(["ss", "-Hanp"], text=True).splitlines()
+        return "\n".join(" ".join(line.split()) for line in lines if f"pid={node.process.pid}," in line)
 
     @staticmethod
     def usage(node):

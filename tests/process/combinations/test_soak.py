@@ -166,6 +166,7 @@ def check_rest(site, idle):
     with recorded(site, "gauges"):
         until(lambda: expect_no_requests(site), "the nodes have released every slot and buffer")
     with recorded(site, "release"):  # a pooled connection to an owner may be idle for 60 s
+        site.apply(site.settings(()))  # as before the traffic; HTTP/3 alone has three sockets in each worker
         until(lambda: all(expect_idle(site, node, idle[node]) for node in site), "the nodes are idle",
               60 / SLOW + 15, pause=0.5)
 
@@ -204,7 +205,7 @@ def expect_no_requests(site):
 def expect_idle(site, node, before):
     usage = site.usage(node)
     is_idle = usage["processes"] == 1 and usage["descriptors"] <= before["descriptors"] + 10 * WORKERS
-    assert is_idle, f"{node.name} has {usage}, and had {before} before the traffic"
+    assert is_idle, f"{node.name} has {usage}, and had {before} before the traffic\n{site.sockets(node)}"
     return True
 
 
