@@ -1,14 +1,30 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(skein VERSION 0.6.0 LANGUAGES C)
 
 # One folder is one unit is one static library; deploy and tests hold the rest. Include paths start
 # at the repository root, so that every include shows its layer ("node/base/buf.h").
 
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
+set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS ON)
+set(CMAKE_CXX_STANDARD 20) # the headers of libmodsecurity 3.0.9 are not valid C++23
+set(CMAKE_CXX_STANDARD_REQUIRED ON)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 option(SKEIN_FUZZ "build the libFuzzer targets under tests/fuzz (clang)" OFF)
+
+# skein_require_compiler(<language>)
+function(skein_require_compiler language)
+  set(id ${CMAKE_${language}_COMPILER_ID})
+  set(version ${CMAKE_${language}_COMPILER_VERSION})
+  if(NOT (id STREQUAL "GNU" AND version VERSION_GREATER_EQUAL 16) AND
+      NOT (id STREQUAL "Clang" AND version VERSION_GREATER_EQUAL 22))
+    message(FATAL_ERROR "Skein needs GCC 16 or Clang 22, but ${CMAKE_${language}_COMPILER} is ${id} ${version}. "
+      "Install one (see docs/start/install.md), remove ${CMAKE_BINARY_DIR}, and build again.")
+  endif()
+endfunction()
+skein_require_compiler(C)
 
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Release or Debug" FORCE)
@@ -19,7 +35,6 @@ option(SKEIN_TESTS "require the test libraries, and build the tests by default" 
 option(SKEIN_WERROR "treat compiler warnings as errors" ${is_debug})
 
 include(CheckCCompilerFlag)
-include(CheckCSourceCompiles)
 find_package(Threads REQUIRED)
 find_package(PkgConfig REQUIRED)
 foreach(dep libuv libprotobuf-c sqlite3 jansson libnghttp2)
@@ -45,13 +60,14 @@ endif()
 pkg_check_modules(modsecurity IMPORTED_TARGET modsecurity>=3.0.9)
 if(modsecurity_FOUND)
   if(CMAKE_C_COMPILER_ID STREQUAL "Clang" AND NOT CMAKE_CXX_COMPILER)
-    set(CMAKE_CXX_COMPILER clang++)
+    string(REGEX REPLACE "clang([^/]*)$" "clang++\\1" CMAKE_CXX_COMPILER ${CMAKE_C_COMPILER})
   endif()
   include(CheckLanguage)
   check_language(CXX)
 endif()
 if(modsecurity_FOUND AND CMAKE_CXX_COMPILER)
   enable_language(CXX)
+  skein_require_compiler(CXX)
   foreach(suffix "" _DEBUG _RELEASE)
     set(CMAKE_CXX_FLAGS${suffix} "${CMAKE_C_FLAGS${suffix}}")
   endforeach()
@@ -89,22 +105,19 @@ endfunction()
 
 # Frame pointers stay for perf, but where they cost: on the request path (below).
 add_compile_options(-fno-common -fno-omit-frame-pointer)
+# The source relies on "= {0}" to clear a whole union and all padding. By default, GCC clears only the first member.
+add_compile_options($<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=all>)
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
   add_compile_options(-fstack-protector-strong -fstack-clash-protection)
   if(NOT "${CMAKE_C_FLAGS} ${CMAKE_C_FLAGS_RELEASE}" MATCHES "-D *_FORTIFY_SOURCE")
-    # With an older compiler or glibc, level 3 gives a warning in every file.
-    set(CMAKE_REQUIRED_FLAGS "-O2 -Werror -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3")
-    check_c_source_compiles("#include <string.h>\nint main(void) { return 0; }" SKEIN_HAS_FORTIFY_3)
-    unset(CMAKE_REQUIRED_FLAGS)
-    add_compile_options(-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=$<IF:$<BOOL:${SKEIN_HAS_FORTIFY_3}>,3,2>)
+    add_compile_options(-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3)
   endif()
-  # An older GCC clears the padding of some structures at wrong offsets, and so erases their data (GCC bug 115527).
-  if(NOT CMAKE_C_COMPILER_ID STREQUAL "GNU" OR CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 14.2)
-    skein_harden(-ftrivial-auto-var-init=zero)
-  endif()
+  skein_harden(-ftrivial-auto-var-init=zero)
   skein_harden(-fcf-protection=full)
   skein_harden(-mbranch-protection=standard)
-  add_link_options(-Wl,-z,relro,-z,now -pie)
+  add_link_options(-Wl,-z,relro,-z,now)
+  include(CheckPIESupported)
+  check_pie_supported() # executables are then linked with -pie
 endif()
 
 # Optimised as one program where that pays: a fifth of the instructions on the request path are calls

@@ -10,6 +10,7 @@
 #include "node/base/mem.h"
 #include "proto/gossip.pb-c.h"
 
+#include <stdckdint.h>
 #include <string.h>
 
 enum {
@@ -63,7 +64,7 @@ void codec_scratch_deinit(struct codec_scratch *scratch)
 static void *scratch_alloc(struct codec_scratch *scratch, size_t count, size_t size)
 {
     size_t len = 0;
-    if (__builtin_mul_overflow(count, size, &len) || len > scratch->cap_bytes) {
+    if (ckd_mul(&len, count, size) || len > scratch->cap_bytes) {
         return NULL;
     }
     len = (MAX(len, (size_t)1) + 15) & ~(size_t)15;

@@ -5,6 +5,7 @@
 
 #include "node/base/check.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -31,14 +32,14 @@ void *mem_new(size_t size)
 void *mem_array(size_t count, size_t size)
 {
     size_t bytes = 0;
-    ASSERT(!__builtin_mul_overflow(count, size, &bytes));
+    ASSERT(!ckd_mul(&bytes, count, size));
     return mem_new(bytes);
 }
 
 void *mem_grow(void *ptr, size_t count, size_t size)
 {
     size_t bytes = 0;
-    ASSERT(!__builtin_mul_overflow(count, size, &bytes));
+    ASSERT(!ckd_mul(&bytes, count, size));
     void *grown = realloc(ptr, bytes != 0 ? bytes : 1);
     ASSERT(grown != NULL);
     return grown;

@@ -1,7 +1,5 @@
 skein_unit(node_waf CONVERSION LINK node_base node_confine proto node_http node_net PkgConfig::modsecurity ${CMAKE_DL_LIBS})
 target_sources(node_waf PRIVATE engine.cc)
-# The C headers have designated initializers, an extension in C++17.
-set_source_files_properties(engine.cc PROPERTIES COMPILE_OPTIONS "-std=gnu++17;-Wno-pedantic")
 
 add_executable(skein-waf main.c)
 target_link_libraries(skein-waf PRIVATE node_waf)
@@ -11,7 +9,12 @@ target_link_options(skein-waf PRIVATE -Wl,--as-needed)
 pkg_check_modules(jemalloc IMPORTED_TARGET jemalloc)
 if(CMAKE_C_FLAGS MATCHES "-fsanitize")
   target_compile_definitions(node_waf PRIVATE SKEIN_SANITIZED)
-elseif(jemalloc_FOUND)
-  # libmodsecurity spends much of its time allocating short strings.
-  target_link_libraries(skein-waf PRIVATE PkgConfig::jemalloc)
+else()
+  # The compiler's C++ library can be newer than the one on the machines that run the program.
+  # This copy stays hidden from libmodsecurity, which uses the system's.
+  target_link_options(skein-waf PRIVATE -static-libstdc++ LINKER:--exclude-libs,libstdc++.a)
+  if(jemalloc_FOUND)
+    # libmodsecurity spends much of its time allocating short strings.
+    target_link_libraries(skein-waf PRIVATE PkgConfig::jemalloc)
+  endif()
 endif()

@@ -3,6 +3,7 @@
  * exclude a rule for one transaction, name a matched variable, or catch the library's exceptions.
  */
 #include <algorithm>
+#include <cstdint> /* the headers of libmodsecurity use it without including it */
 #include <cstring>
 #include <memory>
 #include <set>

@@ -7,6 +7,7 @@
 #include "node/base/user_text.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -24,8 +25,8 @@ bool u64_parse(const char *text, size_t len, uint64_t *ret_value)
         return false;
     }
     for (size_t i = 0; i < len; i++) {
-        if (!isdigit((unsigned char)text[i]) || __builtin_mul_overflow(value, 10, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(text[i] - '0'), &value)) {
+        if (!isdigit((unsigned char)text[i]) || ckd_mul(&value, value, 10) ||
+            ckd_add(&value, value, (uint64_t)(text[i] - '0'))) {
             return false;
         }
     }

@@ -7,6 +7,7 @@
 #include "node/base/user_text.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 #include <string.h>
 #include <strings.h>
 
@@ -136,9 +137,8 @@ static bool add_quantity(const struct scalar_quantity *quantity, uint64_t factor
 {
     uint64_t whole = 0;
     uint64_t fraction = quantity->numerator * factor / quantity->denominator;
-    return !__builtin_mul_overflow(quantity->whole, factor, &whole) &&
-           !__builtin_add_overflow(*total, whole, total) &&
-           !__builtin_add_overflow(*total, fraction, total);
+    return !ckd_mul(&whole, quantity->whole, factor) && !ckd_add(total, *total, whole) &&
+           !ckd_add(total, *total, fraction);
 }
 
 static int refuse(const char *text, const char *reason, struct err_info *err)

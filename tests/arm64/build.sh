@@ -2,18 +2,21 @@
 #
 # Cross-compiles the programs for arm64, and writes scripts that run skeind and skeinctl under qemu-user to
 # build/arm64/bin. The libraries are Debian's arm64 packages, unpacked into build/arm64/sysroot.
+# It uses Clang, because Debian's cross compilers are older than GCC 16.
 # It needs no root, and changes neither dpkg's architectures nor the kernel's binfmt handlers.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # shellcheck source=deploy/packages.sh
 . deploy/packages.sh
+# shellcheck source=deploy/toolchain.sh
+. deploy/toolchain.sh
+toolchain_need cmake
 
 work=$PWD/build/arm64
 sysroot=$work/sysroot
 libs=$sysroot/usr/lib/aarch64-linux-gnu
-# The cross compiler has its own copy of the C library's headers, which can be older than the sysroot's.
-headers="-isystem $sysroot/usr/include/aarch64-linux-gnu -isystem $sysroot/usr/include"
 mapfile -t libraries < <(printf '%s\n' "${packages_build[@]}" | grep -e '-dev$')
+libraries+=(libstdc++-12-dev)
 
 make_sysroot() {
     local file link target
@@ -41,11 +44,11 @@ make_sysroot() {
 
 export PKG_CONFIG_SYSROOT_DIR=$sysroot PKG_CONFIG_LIBDIR=$libs/pkgconfig:$sysroot/usr/share/pkgconfig
 cmake -S . -B "$work/build" -G Ninja --log-level=WARNING -DCMAKE_SYSTEM_NAME=Linux \
-    -DCMAKE_SYSTEM_PROCESSOR=aarch64 -DCMAKE_C_COMPILER=aarch64-linux-gnu-gcc -DCMAKE_SYSROOT="$sysroot" \
+    -DCMAKE_SYSTEM_PROCESSOR=aarch64 -DCMAKE_SYSROOT="$sysroot" \
+    -DCMAKE_C_COMPILER=clang-22 -DCMAKE_{C,CXX}_COMPILER_TARGET=aarch64-linux-gnu \
     -DCMAKE_BUILD_TYPE=Debug -DCMAKE_C_FLAGS_DEBUG=-O1 -DSKEIN_TESTS=OFF -DSKEIN_WERROR=ON \
-    -DCMAKE_C_FLAGS="$headers" -DCMAKE_CXX_FLAGS="$headers" \
     -DCMAKE_EXE_LINKER_FLAGS="-B$libs -Wl,-rpath-link,$libs" -DCMAKE_SKIP_RPATH=ON \
-    -DCMAKE_CXX_COMPILER=aarch64-linux-gnu-g++ -DCMAKE_FIND_ROOT_PATH_MODE_PROGRAM=NEVER
+    -DCMAKE_CXX_COMPILER=clang++-22 -DCMAKE_FIND_ROOT_PATH_MODE_PROGRAM=NEVER
 cmake --build "$work/build" -j "$(nproc)" --target skeind skeinctl skein-kube skein-waf -- --quiet -k 0
 
 mkdir -p "$work/bin"

@@ -22,6 +22,7 @@ HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
 ASAN = TOP / "build/asan"
 JOBS = int(os.environ.get("SKEIN_FUZZ_JOBS", os.cpu_count()))
+CLANG = "clang-22"
 SANITIZERS = ["-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
 
 # The limits of a run for changed code. One of its targets is always STATEFUL.
@@ -126,7 +127,7 @@ def instrument(source, folder):
     path = folder / "objects" / f"{source}.o"
     path.parent.mkdir(parents=True, exist_ok=True)
     launcher = os.environ.get("CMAKE_C_COMPILER_LAUNCHER", "").split()
-    output(*launcher, "clang", *flags, *SANITIZERS, "-fsanitize=fuzzer-no-link", "-D__SANITIZE_ADDRESS__", "-O1", "-g1",
+    output(*launcher, CLANG, *flags, *SANITIZERS, "-fsanitize=fuzzer-no-link", "-O1", "-g1",
            "-w", "-fno-omit-frame-pointer", "-MD", "-c", TOP / source, "-o", path, cwd=ASAN)
     return path
 
@@ -140,7 +141,7 @@ def link(target, objects, folder):
     if "fuzz_mutate" in (HERE / f"fuzz_{target}.c").read_text().partition("\n")[0]:
         inputs[:0] = [asan_object(f"tests/fuzz/support/mutate_{kind}.c") for kind in ("json", "pem")]
     (folder / "fuzz").mkdir(exist_ok=True)
-    output("clang", *SANITIZERS, "-fsanitize=fuzzer", "-no-pie", *objects.values(), *inputs,
+    output(CLANG, *SANITIZERS, "-fsanitize=fuzzer", "-no-pie", *objects.values(), *inputs,
            "-o", folder / f"fuzz/fuzz_{target}", cwd=ASAN)
 
 

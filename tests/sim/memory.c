@@ -5,6 +5,7 @@
 
 #include "node/base/check.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,7 +36,7 @@ static void count(struct memory *owner, size_t more, size_t less)
 void *mem_grow(void *ptr, size_t units, size_t size)
 {
     size_t bytes = 0;
-    ASSERT(!__builtin_mul_overflow(units, size, &bytes));
+    ASSERT(!ckd_mul(&bytes, units, size));
     struct head *old = ptr != NULL ? (struct head *)ptr - 1 : NULL;
     struct head was = old != NULL ? *old : (struct head){.owner = present};
     struct head *head = realloc(old, sizeof(*head) + bytes);

@@ -7,6 +7,7 @@
 #include "node/proxy/route/policy.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 
 /* `route` is "namespace/name", after "tcp " or "udp " if the route takes connections or flows. */
 static const char *without_kind(const char *route)
@@ -54,8 +55,7 @@ static int add_rule(struct rate_limits *limits, const char *route, const Skein__
                from->burst, rate_limit_connections(from));
     rule->reserve = from->reserve;
     if (!from->has_delay_after ||
-        __builtin_mul_overflow(rule->limit.interval_ns, from->delay_after - 1,
-                               &rule->undelayed_ns)) {
+        ckd_mul(&rule->undelayed_ns, rule->limit.interval_ns, from->delay_after - 1)) {
         rule->undelayed_ns = UINT64_MAX;
     }
     rule->limit.tenant = limit_tenant(limits->limiter, without_kind(route));

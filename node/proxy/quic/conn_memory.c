@@ -6,6 +6,7 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 
+#include <stdckdint.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -166,7 +167,7 @@ static void *on_malloc(size_t size, void *arg)
 static void *on_calloc(size_t count, size_t size, void *arg)
 {
     size_t total = 0;
-    return __builtin_mul_overflow(count, size, &total) ? NULL : on_malloc(total, arg);
+    return ckd_mul(&total, count, size) ? NULL : on_malloc(total, arg);
 }
 
 static struct large_block *find_large(const struct quic_memory *memory, const void *ptr)

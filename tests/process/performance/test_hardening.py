@@ -32,13 +32,19 @@ def test_program(name):
     option, landing = CONTROL_FLOW[platform.machine()]
     assert re.search(rf"<main>:\n.*\t({landing})", output("objdump", "--disassemble=main", program))
     # The debug information has each distinct set of options with which a source was compiled.
-    option_sets = re.findall(r"GNU C11 .*", output("readelf", "--string-dump=.debug_str", program))
+    option_sets = re.findall(r"GNU C23 .*", output("readelf", "--string-dump=.debug_str", program))
     assert option_sets
     for options in option_sets:
-        words = options.split()
-        assert {option, "-fstack-protector-strong", "-fstack-clash-protection"} <= set(words)
-        version = tuple(map(int, words[2].split(".")))
-        assert ("-ftrivial-auto-var-init=zero" in words) == (version >= (14, 2)), "an older GCC erases data with it"
+        assert {option, "-fstack-protector-strong", "-fstack-clash-protection",
+                "-ftrivial-auto-var-init=zero", "-fzero-init-padding-bits=all"} <= set(options.split())
+
+
+@pytest.mark.parametrize("name", ["skeind", "skeinctl", "skein-kube", "skein-waf"])
+def test_a_program_needs_no_library_of_its_compiler(name):
+    """A package must run on a machine that has only Debian's older libstdc++ and libgcc."""
+    linked = output("readelf", "-W", "--dynamic", "--dyn-syms", Path(BIN, name))
+    assert "libc.so.6" in linked
+    assert not re.findall(r"libstdc\+\+|libatomic|RUNPATH|RPATH|@GCC_1[3-9]|__cxa_throw", linked)
 
 
 def test_every_source_is_fortified_at_level_3():

@@ -333,7 +333,7 @@ static bool server_gone(void *arg)
     return ((struct world *)arg)->sides[SERVER].gone > 0;
 }
 
-static void unreachable(void **state)
+static void unreachable_peer(void **state)
 {
     (void)state;
     struct world world;
@@ -448,7 +448,7 @@ int main(void)
         cmocka_unit_test(same_id_other_secret),
         cmocka_unit_test(other_node),
         cmocka_unit_test(second_key),
-        cmocka_unit_test(unreachable),
+        cmocka_unit_test(unreachable_peer),
         cmocka_unit_test(stranger),
         cmocka_unit_test(overflow),
     };

@@ -226,7 +226,8 @@ static void test_a_response_leaves_only_from_a_port_of_its_kind(UNUSED void **st
 static void test_a_retry_token_is_bound_to_the_peer_and_the_id(UNUSED void **state)
 {
     static const uint8_t cid[] = "retry-id";
-    const struct quic_retry retry = {"twenty bytes of an I", QUIC_CID_MAX};
+    struct quic_retry retry = {.original_cid_len = QUIC_CID_MAX};
+    memcpy(retry.original_cid, "twenty bytes of an I", QUIC_CID_MAX);
     const struct addr *peer = &client_path.peer;
     struct proxy *other = stepped_proxy_new("other");
     struct worker *reader = other->workers[1];

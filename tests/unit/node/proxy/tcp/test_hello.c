@@ -389,7 +389,7 @@ static void test_failed_handshakes(void **state)
     end_talk(&talk);
     await_failure(SHAKE_CLOSED, 1);
     static const struct {
-        char record[7];
+        char record[8];
         enum shake_failure failure;
         uint64_t count;
     } rows[] = {{"\x15\x03\x03\x00\x02\x01\x00", SHAKE_CLOSED, 2},
