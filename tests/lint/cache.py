@@ -8,6 +8,7 @@ import re
 import shutil
 from pathlib import Path
 
+CLANG_TIDY = "clang-tidy-22"
 INCLUDE = re.compile(rb'^\s*#\s*include\s+"([^"]+)"', re.M)
 
 
@@ -23,7 +24,7 @@ class PassedChecks:
             self._flags.setdefault(Path(entry["directory"], entry["file"]), []).append(entry["command"])
         # The list of installed packages stands for the system's headers.
         tools = (top / ".clang-tidy", Path(__file__).with_name("run.py"), Path("/var/lib/dpkg/status"),
-                 Path(shutil.which("clang-tidy") or "clang-tidy"))
+                 Path(shutil.which(CLANG_TIDY) or CLANG_TIDY))
         self._tools = [self._read(path)[0] for path in tools if path.exists()]
 
     @functools.cache

@@ -18,7 +18,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-from cache import PassedChecks  # noqa: E402
+from cache import CLANG_TIDY, PassedChecks  # noqa: E402
 from formatting import unformatted  # noqa: E402
 from support.files import project_files  # noqa: E402
 
@@ -69,10 +69,11 @@ def commands(files, build):
         # A header is checked with its source file, or by itself if that is exempt or does not exist.
         if path.endswith((".c", ".cc")) or (path.endswith(".h") and path[:-1] + "c" not in files):
             flags = ["-Wno-error", "-Wno-unknown-warning-option", *ANALYZER_BUDGET]
+            flags += ["-Wno-enum-float-conversion"]  # integer constants are declared in enums
             flags += ["-Wno-unused-function", "-Wno-unused-variable"] if path.endswith(".h") else []
             # cmocka's assertions do not return on failure, which the analyzer cannot see.
             mode = "--checks=-clang-analyzer-*" if path.startswith("tests/") else "--extra-arg=-Wconversion"
-            yield ["clang-tidy", "--quiet", "-p", build, f"--config-file={TOP}/.clang-tidy", "--header-filter=.*",
+            yield [CLANG_TIDY, "--quiet", "-p", build, f"--config-file={TOP}/.clang-tidy", "--header-filter=.*",
                    mode, *(f"--extra-arg={flag}" for flag in flags), path]
     for suffix, command in (
         (".py", ["/usr/bin/python3", "-m", "flake8", "--max-line-length=120"]),
@@ -99,7 +100,7 @@ def findings(command, files):
     except FileNotFoundError:
         return [f"{command[0]} is not installed"]
     reported = list(DIAGNOSTIC.finditer(run.stdout))
-    if (command[0] == "clang-tidy" and run.returncode == 0) or (command[0] == "tsc" and reported):
+    if (command[0] == CLANG_TIDY and run.returncode == 0) or (command[0] == "tsc" and reported):
         wanted = {(TOP / path).resolve() for path in files} if reported else set()
         return [match[0] for match in reported if (TOP / match[1]).resolve() in wanted]
     return [run.stdout or f"{command[0]} exited with {run.returncode}"] if run.returncode else []
@@ -116,7 +117,7 @@ def main():
     passed = PassedChecks(TOP, TOP / args.build, files)
 
     def check(command):
-        stamp = passed.stamp(command) if command[0] == "clang-tidy" else None
+        stamp = passed.stamp(command) if command[0] == CLANG_TIDY else None
         lines = [] if stamp and stamp.exists() else findings(command, files)
         if stamp and not lines:
             stamp.touch()

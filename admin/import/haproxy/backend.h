@@ -70,7 +70,7 @@ struct probe {
 /* check_http.c and check_tcp.c: `option` is the line that selects the type of check. Both report an
  * error and return false if the check cannot be translated. */
 bool hap_read_http_probe(struct config *config, const struct section *backend,
-                         const struct line *option, struct probe *probe);
+                         const struct line *option, struct probe *result);
 bool hap_read_tcp_probe(struct config *config, const struct section *backend,
                         const struct line *option, struct probe *probe);
 

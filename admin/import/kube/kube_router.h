@@ -43,7 +43,7 @@ void kube_virtual_address_task(struct kube *kube, const char *id);
 
 /* ---- kube_shard.c ---- */
 
-bool kube_selects(const char *selector, json_t *labels); /* false if the selector is invalid */
+bool kube_selects(const char *text, json_t *labels); /* false if the selector is invalid */
 /* The labels that Shards see on the source's routes. */
 json_t *kube_route_labels(const struct source *source);
 /* The names of the Shards that select the source, oldest first. NULL if it is not served. */

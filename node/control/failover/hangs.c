@@ -96,6 +96,7 @@ static void advance_probe(size_t idx, uint64_t now_ms)
     if (probe->revents == POLLOUT && shutdown(probe->fd, SHUT_WR) == 0) {
         probe->events = POLLIN;
     } else if (probe->revents != 0) {
+        /* NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): MSG_DONTWAIT */
         if (probe->events == POLLIN && recv(probe->fd, &byte, 1, MSG_DONTWAIT) >= 0) {
             peer_of_probe(idx)->responded_ms = now_ms;
         }

@@ -44,6 +44,7 @@ static void sample_workers(struct vips_samples *samples, const struct proxy *pro
     const struct proxy_capacity capacity = proxy_capacity(proxy);
     uint64_t cpu_ms = (uint64_t)clock() / (CLOCKS_PER_SEC / 1000);
     uint64_t load =
+        /* NOLINTNEXTLINE(clang-analyzer-core.DivideZero): at least SAMPLE_MS have passed */
         100 * (cpu_ms - samples->cpu_ms) / (now_ms - samples->sampled_ms) / capacity.cpus;
     load = MAX(load, running + waiting);
     load = MAX(load, 100 * proxy_connections(proxy) / capacity.connections);

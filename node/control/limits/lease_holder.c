@@ -56,6 +56,7 @@ static void unqueue(struct lease *lease)
     if (lease->state == LEASE_QUEUED) {
         DL_DELETE(peer->queued, lease);
     } else if (lease->state == LEASE_SENT) {
+        /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): the lease is in this list */
         DL_DELETE(peer->sent, lease);
         peer->sent_count--;
     }

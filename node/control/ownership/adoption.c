@@ -160,6 +160,7 @@ static void plan(struct adoption *adoption, uint64_t elapsed_ms)
             set_stage(adoption, at, ADOPTION_NONE);
             ASSERT(adoption->candidates != NULL &&
                    (at->hh.prev == NULL) == (at == adoption->candidates));
+            /* NOLINTNEXTLINE(clang-analyzer-core.NullPointerArithm): it has a predecessor */
             HASH_DEL(adoption->candidates, at);
             mem_free(at);
         } else if (at->bid.is_busy && measure(control->routing, at, &decoded)) {

@@ -52,7 +52,7 @@ static int read_file_of_size(size_t size, size_t cap)
     for (size_t i = 0; i < size; i++) {
         (void)fputc((int)(i % 251), file);
     }
-    rewind(file);
+    assert_int_equal(fseek(file, 0, SEEK_SET), 0);
     struct buf out;
     buf_init(&out, cap);
     int error = file_read_all(file, &out);

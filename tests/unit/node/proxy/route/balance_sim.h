@@ -285,7 +285,7 @@ static void start_node(struct sim *sim, struct sim_node *node, enum balance bala
                                          .panic_percent = 50,
                                          .prefer_zone = load->servers[0].zone != 0,
                                          .connections_per_endpoint_max = load->limit};
-    for (uint16_t i = 0; i < load->server_count; i++) {
+    for (uint16_t i = 0; i < (uint16_t)load->server_count; i++) {
         assert_int_equal(addr_parse("192.0.2.1:1", &from[i].addr.ip, NULL), RC_OK);
         addr_set_port(&from[i].addr.ip, i);
         from[i].weight = MAX(load->servers[i].weight, 1U);
