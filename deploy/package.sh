@@ -8,6 +8,8 @@ umask 022
 cd "$(dirname "$0")/.."
 # shellcheck source=deploy/packages.sh
 . deploy/packages.sh
+# shellcheck source=deploy/toolchain.sh
+. deploy/toolchain.sh
 
 usage() {
     cat >&2 <<END
@@ -56,6 +58,7 @@ fi
 
 packages_need "${packages_build[@]}" "${tools[@]}" >&2
 continue_as_sudo_user deploy/package.sh "${arguments[@]}"
+toolchain_need gcc cmake
 if [ -z "$build" ]; then
     build=build/release
     cmake --preset release >&2

@@ -2,15 +2,16 @@
 #
 # Which Debian packages the project needs, and how to get what is missing. Sourced by deploy/run.sh
 # and tests/run.sh. Names are those of Debian 12 and 13; only llhttp and promtool differ between the two.
+# toolchain.sh provides GCC, CMake and Node.js.
 
-packages_build=(gcc libc6-dev cmake ninja-build pkg-config protobuf-c-compiler libprotobuf-c-dev
+packages_build=(libc6-dev binutils ca-certificates ninja-build pkg-config protobuf-c-compiler libprotobuf-c-dev
     libuv1-dev libssl-dev libnghttp2-dev libsqlite3-dev libjansson-dev libyaml-dev libcurl4-openssl-dev uthash-dev
     libsystemd-dev libc-ares-dev libmnl-dev libnftnl-dev zlib1g-dev libbrotli-dev libzstd-dev libpcre2-dev
     libaprutil1-dev libseccomp-dev libldns-dev libjs-chart.js)
 packages_build+=(libisal-dev) # only for faster gzip
 packages_build+=(libngtcp2-dev libnghttp3-dev) # only for HTTP/3
 packages_demo=("${packages_build[@]}" nginx curl procps)
-packages_build+=(g++ libjemalloc-dev libmodsecurity-dev modsecurity-crs) # only for skein-waf
+packages_build+=(libjemalloc-dev libmodsecurity-dev modsecurity-crs) # only for skein-waf
 packages_manual=(mkdocs python3-pymdownx libjs-lunr)
 packages_deb=(dpkg-dev "${packages_manual[@]}")
 packages_portable=(patchelf)
@@ -24,16 +25,17 @@ packages_test+=(apache2-utils python3-jwt "${packages_manual[@]}")
 packages_test+=(libnginx-mod-http-modsecurity libnginx-mod-http-headers-more-filter gunicorn)
 packages_test+=(pebble knot knot-dnsutils unbound python3-dnspython tinyproxy-bin)
 packages_test+=(pdns-server pdns-backend-sqlite3)
-packages_test+=(python3-protobuf nodejs fail2ban prometheus-alertmanager)
+packages_test+=(python3-protobuf fail2ban prometheus-alertmanager)
 packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-identity) # the last three for aioquic
-packages_gate=(ccache clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript bird2)
-packages_ci=(npm ansible-core lexicon caddy frr bind9 zonemaster-cli)
+packages_gate=(ccache clang-22 libclang-rt-22-dev clang-format clang-tidy-22 shellcheck flake8 mypy eslint
+    node-typescript bird2)
+packages_ci=(ansible-core lexicon caddy frr bind9 zonemaster-cli)
 packages_ci+=(default-jdk-headless libnss3-tools) # keytool, Java and certutil
 packages_ci+=(apache2-bin busybox docker-registry dpkg-dev libapache2-mod-svn mosquitto prometheus skopeo subversion)
 packages_long=(testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
 packages_long+=(postgresql "${packages_portable[@]}" "${packages_rpm[@]}")
 packages_long+=(libcjose-dev) # to build 0.2
-packages_long+=(gcc-aarch64-linux-gnu g++-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
+packages_long+=(binutils-aarch64-linux-gnu qemu-user)
 packages_bench=(haproxy wrk apache2-utils nghttp2-client nginx libnginx-mod-stream python3 python3-cryptography
     nghttp2-server python3-grpcio varnish caddy linux-perf) # the benchmark also needs h2o
 
@@ -43,8 +45,8 @@ package_installed() {
         package_installed libllhttp-dev || package_installed node-llhttp
         return
     fi
-    if [ "$1" = promtool ] || [ "$1" = npm ] || [ "$1" = nodejs ]; then # any build of these will do
-        command -v "${1/nodejs/node}" >/dev/null
+    if [ "$1" = promtool ]; then # any build will do
+        command -v promtool >/dev/null
         return
     fi
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]

@@ -13,6 +13,8 @@ top=$PWD
 PATH=$PATH:/usr/sbin # nginx is there, and Debian leaves it out of a user's PATH
 # shellcheck source=deploy/packages.sh
 . deploy/packages.sh
+# shellcheck source=deploy/toolchain.sh
+. deploy/toolchain.sh
 
 usage() {
     echo "usage: deploy/run.sh [--once]"
@@ -329,6 +331,7 @@ mkdir -p build
 export PACKAGES_LOG=$top/build/packages.log
 packages_need "${packages_demo[@]}" || exit 1
 continue_as_sudo_user deploy/run.sh "$@"
+toolchain_need gcc cmake || exit 1
 
 run_folder=$top/build/run
 # A unix socket's path must stay below 108 bytes.

@@ -4,7 +4,8 @@
 # temporary folder, the committed state of this repository is cloned into it, and both commands run
 # in there, in their own mount, process and cgroup namespaces, with /proc, /dev and /sys but no init.
 #
-# The mirror, apt's network settings and npm's additional CAs are those of the system this runs on.
+# Of the build tools, the system gets only micromamba.
+# The mirror, apt's network settings and additional CAs are those of the system this runs on.
 set -u -o pipefail
 cd "$(dirname "$0")/.." || exit 1
 top=$PWD
@@ -55,6 +56,7 @@ for arg in "$@"; do
 done
 [ "$(id -u)" = 0 ] || die "needs root: it makes a system of its own and mounts /proc and /dev in it"
 packages_need debootstrap git || exit 1
+micromamba=$(command -v micromamba) || die "needs micromamba, with which the new system installs GCC and CMake"
 
 root=$(mktemp -d "${TMPDIR:-/tmp}/skein-fresh.XXXXXX") || exit 1
 cleanup() {
@@ -71,6 +73,7 @@ trap 'exit 130' INT TERM
 say "debootstrap $release"
 start=$SECONDS
 tests/install/bootstrap.sh "$release" "$root" || exit 1
+install "$micromamba" "$root/usr/local/bin/" || exit 1
 git clone -q --no-hardlinks "$top" "$root$clone" || die "git clone failed"
 [ -z "${NODE_EXTRA_CA_CERTS:-}" ] || cp "$NODE_EXTRA_CA_CERTS" "$root/etc/npm-ca.pem" || exit 1
 say "debootstrap and clone: $((SECONDS - start)) s"

@@ -34,6 +34,7 @@ def prepare(folder, args):
         subprocess.run([HERE / "prebuilt.sh", args.programs.resolve()], cwd=folder / "source", check=True)
     if not args.image:
         base_image(args)
+        image.micromamba_image()
     programs = folder / "busybox/bin"
     programs.mkdir(parents=True)
     busybox = shutil.copy(next(image.tools(engine.PACKAGES).rglob("bin/busybox")), programs)
@@ -47,6 +48,7 @@ def run_inside(folder, args):
         subprocess.run(["docker", "load", "--input", args.image], check=True)
     else:
         engine.import_image(*base_image(args))
+        engine.import_image(*image.micromamba_image())
         with engine.route_out(folder, args.host_network):
             subprocess.run(["sh", "-ec", checks.BLOCKS["Build the image"]], cwd=folder / "source", check=True)
         subprocess.run(["docker", "save", "--output", image.CACHE / "docker.tar", image.SKEIN], check=True)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 #
-# bootstrap.sh RELEASE FOLDER: installs a minimal Debian with this system's mirror and apt network settings.
+# bootstrap.sh RELEASE FOLDER: installs a minimal Debian with this system's mirror, apt network settings
+# and additional CAs.
 set -euo pipefail
 release=$1
 root=$2
@@ -23,5 +24,6 @@ log=$(debootstrap --variant=minbase "$release" "$root" "$mirror" 2>&1) || die "$
 chmod 755 "$root"
 rm -f "$root"/var/cache/apt/archives/*.deb
 cp /etc/resolv.conf /etc/hosts "$root/etc/"
+[ ! -d /usr/local/share/ca-certificates ] || cp -r /usr/local/share/ca-certificates "$root/usr/local/share/"
 apt-config dump | sed -nE '/^Acquire::(http|https|ftp|Check|Retries|ForceIPv)/p' >"$root/etc/apt/apt.conf.d/99host"
 echo force-unsafe-io >"$root/etc/dpkg/dpkg.cfg.d/unsafe-io"

@@ -1,11 +1,13 @@
 #!/usr/bin/python3 -B
 """Installs, uses, upgrades and removes the committed Skein on bare Debian systems.
 
-Needs root, debootstrap, overlayfs and a Debian mirror. Each release compiles once, without test libraries.
+Needs root, debootstrap, overlayfs, micromamba, a Debian mirror and conda-forge.
+Each release compiles once, without test libraries.
 """
 
 import argparse
 import os
+import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -32,6 +34,7 @@ class Release:
         subprocess.run(["git", "init", "-q", "--bare", "-b", "main", origin], check=True)
         subprocess.run(["git", "-C", origin, "fetch", "-q", "--update-shallow", TOP, "+HEAD:main"], check=True)
         self.builder.install("git")
+        self.builder.copy(shutil.which("micromamba"), "/usr/bin/")
         self.builder.run("""
             [ -d /src ] || git clone -q file:///origin.git /src
             cd /src
@@ -41,7 +44,7 @@ class Release:
             cp "$(deploy/package.sh --suffix +next)" /next.deb
             cp "$(deploy/package.sh --waf)" /waf.deb
             if dpkg-deb --field /skein.deb Depends | grep modsecurity; then exit 1; fi
-            cmake --build --preset release
+            bash -c '. deploy/toolchain.sh && toolchain_need gcc cmake && cmake --build --preset release'
             if pkg-config --exists cmocka || grep -q -e -Werror build/release/build.ninja; then exit 1; fi
         """)
 
@@ -95,6 +98,8 @@ def main():
     args = parser.parse_args()
     if os.geteuid() != 0:
         parser.error("this test needs root")
+    if not shutil.which("micromamba"):
+        parser.error("this test needs micromamba")
     with tempfile.TemporaryDirectory(prefix="skein-install.", dir="/var/tmp") as temporary:
         for name in args.release:
             release = Release(name, Path(args.cache or temporary).resolve())

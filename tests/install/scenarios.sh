@@ -146,7 +146,13 @@ with_systemd() {
     touch /passed
 }
 
-install_source() { cmake --install /src/build/release >/dev/null; }
+install_source() (
+    cd /src
+    # shellcheck source=deploy/toolchain.sh
+    . deploy/toolchain.sh
+    toolchain_need cmake
+    cmake --install build/release >/dev/null
+)
 
 upgrade_source() {
     touch -d yesterday /usr/local/bin/skeind # otherwise cmake considers it up to date
@@ -163,7 +169,7 @@ from_source() {
     upgrade_with upgrade_source
     stop_node
     xargs -d '\n' rm </src/build/release/install_manifest.txt
-    [ -z "$(find /usr/local -type f)" ]
+    [ -z "$(find /usr/local -type f ! -path "*/ca-certificates/*")" ]
     data_survives install_source
 }
 

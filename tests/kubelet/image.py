@@ -53,6 +53,13 @@ def base_image(release=None):
         [TOP / "tests/install/bootstrap.sh", release, folder], check=True))
 
 
+def micromamba_image():
+    """The name of the image from which the Containerfile copies micromamba, and a folder that stands in for it."""
+    name, = re.findall(r"^COPY --from=(\S+/micromamba:\S+)", CONTAINERFILE.read_text(), re.M)
+    return name, _create_once(CACHE / "micromamba", lambda folder: subprocess.run(
+        ["sh", "-ec", 'install -D "$(command -v micromamba)" bin/micromamba'], cwd=folder, check=True))
+
+
 def _buildah(script, **variables):
     """Runs a script in which `buildah` has empty storage. No mount or process outlives it."""
     prologue = """
@@ -73,7 +80,11 @@ def _buildah(script, **variables):
 
 def build(archive):
     base, root = base_image()
+    mamba, mamba_root = micromamba_image()
     _buildah("""
+        container=$(buildah from $policy scratch)
+        buildah add -q "$container" "$MAMBA_FILES" /
+        buildah commit -q $policy "$container" "$MAMBA"
         container=$(buildah from $policy scratch)
         buildah add -q "$container" "$ROOT" /
         buildah config --env PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "$container"
@@ -81,7 +92,8 @@ def build(archive):
         buildah build $policy --pull-never --network host -f "$FILE" -t skein "$CONTEXT"
         rm -f "$ARCHIVE"
         buildah push -q $policy skein "docker-archive:$ARCHIVE"
-    """, ROOT=root, BASE=base, FILE=CONTAINERFILE, CONTEXT=TOP, ARCHIVE=archive)
+    """, ROOT=root, BASE=base, MAMBA_FILES=mamba_root, MAMBA=mamba, FILE=CONTAINERFILE, CONTEXT=TOP,
+             ARCHIVE=archive)
     return archive
 
 

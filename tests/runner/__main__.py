@@ -99,7 +99,7 @@ def main():
         return "tests/run.sh: another run uses this build folder"
     status = 1
     try:
-        if run.step("install", f"tests/runner/install.sh {args.mode}"):
+        if run.step("install", f"tests/runner/install.sh {args.mode}", prelude=False):
             set_environment(args.mode)
             status = 0 if run.sections(sections, is_whole=not args.section) else 1
     except KeyboardInterrupt:

@@ -4,6 +4,9 @@
 set -u -o pipefail
 # shellcheck source=deploy/packages.sh
 . deploy/packages.sh
+# shellcheck source=deploy/toolchain.sh
+. deploy/toolchain.sh
+toolchain_need gcc cmake node || exit
 
 python=/usr/bin/python3
 logs=build/test-logs

@@ -7,6 +7,8 @@ set -u -o pipefail
 cd "$(dirname "$0")/../.." || exit 1
 # shellcheck source=deploy/packages.sh
 . deploy/packages.sh
+# shellcheck source=deploy/toolchain.sh
+. deploy/toolchain.sh
 mode=$1
 export PACKAGES_LOG=build/test-logs/packages.log
 
@@ -18,10 +20,13 @@ conda() {
     fi
 }
 
-# node_modules FOLDER FIRST ARGUMENT...: the same for npm.
+# node_modules FOLDER PACKAGE...: installs npm packages into build/FOLDER, unless it has these versions.
+# --before keeps their dependencies from changing.
 node_modules() {
-    [ -d "build/$1/node_modules/${2%@*}" ] ||
-        npm install --prefix "build/$1" --no-audit --no-fund --ignore-scripts --save-exact "${@:2}"
+    [ "$(cat "build/$1/installed" 2>/dev/null)" != "${*:2}" ] || return 0
+    rm -rf "build/$1"
+    npm install --prefix "build/$1" --no-audit --no-fund --ignore-scripts --save-exact --before 2027-01-08 "${@:2}" &&
+        echo "${*:2}" >"build/$1/installed"
 }
 
 names=("${packages_build[@]}" "${packages_test[@]}")
@@ -29,6 +34,7 @@ names=("${packages_build[@]}" "${packages_test[@]}")
 [ "$mode" = quick ] || [ "$mode" = merge ] || names+=("${packages_ci[@]}")
 [ "$mode" != long ] || names+=("${packages_long[@]}")
 packages_need "${names[@]}" || exit
+toolchain_need gcc cmake node || exit
 
 conda otlp opentelemetry-proto=1.45.1 --no-deps || exit
 if package_installed python3-aioquic || apt-cache policy python3-aioquic 2>/dev/null | grep 'Candidate: [0-9]'; then
@@ -48,15 +54,14 @@ if [ "$mode" = long ]; then
         dpkg-deb -x busybox-static_*.deb busybox-static && rm busybox-static_*.deb) || exit
 fi
 
-node_modules oidc-provider oidc-provider@8.8.1 || exit # version 9 needs a newer Node.js than Debian 12 has
+node_modules oidc-provider oidc-provider@9.17.0 || exit
 node_modules http-cache-tests http-cache-tests@0.4.5 || exit
-# Later versions of swagger-typescript-api fail on Node.js 18. --before keeps its dependencies from changing.
-node_modules openapi-clients typescript@5.8.3 openapi-typescript@7.13.0 openapi-fetch@0.17.0 \
-    swagger-typescript-api@13.0.28 --before 2026-03-01 || exit
+# openapi-typescript requires version 5 of TypeScript.
+node_modules openapi-clients typescript@5.9.3 openapi-typescript@7.13.0 openapi-fetch@0.17.0 \
+    swagger-typescript-api@13.15.0 || exit
 conda apps seaweedfs=4.18 rclone=1.73.3 etcd=3.4.16 code-server=4.114.0 jupyter_server=2.21.1 ipykernel=7.4.0 \
     python=3.12 || exit
-node_modules app-clients mqtt@5.15.0 @modelcontextprotocol/sdk@1.27.1 @jupyterlab/services@7.5.5 \
-    --before 2026-03-01 || exit
+node_modules app-clients mqtt@5.18.1 @modelcontextprotocol/sdk@1.32.3 @jupyterlab/services@7.7.1 || exit
 [ "$mode" = long ] || exit 0
 
 conda recipes oauth2-proxy || exit

@@ -52,11 +52,12 @@ class Run:
         if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as under nohup
             signal.signal(signal.SIGHUP, signal.default_int_handler)
 
-    def step(self, name, command, env=None):
+    def step(self, name, command, env=None, prelude=True):
         """Runs one command, and returns whether it succeeded."""
         print(f"\n---- {name} ----", flush=True)
         log, started, cpu = self._logs / f"{name}.log", time.monotonic(), _cpu_seconds()
-        script = f'{self._prelude}\n{{ {command}; }} 2>&1 | tee -i "$1"; exit "${{PIPESTATUS[0]}}"'
+        script = self._prelude if prelude else ""
+        script += f'\n{{ {command}; }} 2>&1 | tee -i "$1"; exit "${{PIPESTATUS[0]}}"'
         process = subprocess.Popen(["bash", "-c", script, name, log], cwd=self._top, stdin=subprocess.DEVNULL,
                                    env={**os.environ, **(env or {})}, process_group=0)
         outcome = "INTERRUPTED"

@@ -24,12 +24,17 @@ def clone():
         os.mkdir(f"{folder}/stubs")
         os.chown(folder, USER.pw_uid, USER.pw_gid)
         stub(Path(folder), "dpkg-query", "printf installed")
+        stub(Path(folder), "cc", "echo 16")
         yield Path(folder)
 
 
 def stub(clone, name, script):
     (clone / "stubs" / name).write_text(f"#!/bin/sh\n{script}\n")
     (clone / "stubs" / name).chmod(0o755)
+
+
+def stub_cmake(clone, script):
+    stub(clone, "cmake", f'[ "$1" != --version ] || exec echo cmake version 4.4.0\n{script}')
 
 
 def shell(clone, command, sudo=False):
@@ -43,7 +48,7 @@ def test_sudo_builds_as_the_user_and_returns_the_build_folder(clone):
     (clone / "build").mkdir()
     (clone / "build/left-by-root").touch()
     assert "sudo chown" in shell(clone, "deploy/run.sh --once").stderr
-    stub(clone, "cmake", "id -u >>build/builders; exit 1")
+    stub_cmake(clone, "id -u >>build/builders; exit 1")
     for script in ("deploy/package.sh", "deploy/run.sh --once"):
         shell(clone, script, sudo=True)
     assert (clone / "build/builders").read_text().split() == [str(USER.pw_uid)] * 2
@@ -64,7 +69,7 @@ def test_missing_packages_are_installed_through_sudo_into_a_redirected_log(clone
 def test_demo_runs_without_root(clone):
     for program in (SKEIND, SKEINCTL):
         shutil.copy(program, clone / "stubs")
-    stub(clone, "cmake", "mkdir -p build/quick && ln -sf $PWD/stubs/skein* build/quick")
+    stub_cmake(clone, "mkdir -p build/quick && ln -sf $PWD/stubs/skein* build/quick")
     with private_network():
         for sudo in (True, False):
             result = shell(clone, "deploy/run.sh --once", sudo)
