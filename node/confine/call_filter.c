@@ -15,9 +15,17 @@
 #include <sys/syscall.h>
 
 #ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/lsan_interface.h>
+
 /* At exit, LeakSanitizer starts an untraced process, which stops the threads with ptrace. */
 #define CLONE_ALLOWED (CLONE_THREAD | CLONE_UNTRACED)
 static const bool may_trace = true;
+
+/* Its first check also forks to test ptrace, and so must run before the filter is installed. */
+__attribute__((constructor)) static void run_first_leak_check(void)
+{
+    (void)__lsan_do_recoverable_leak_check();
+}
 #else
 #define CLONE_ALLOWED CLONE_THREAD
 static const bool may_trace = false;

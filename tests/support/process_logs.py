@@ -5,16 +5,14 @@ from pathlib import Path
 
 _TAIL_LINES = 40
 _processes = {}  # by the path of the log
-# LeakSanitizer writes the first if SIGKILL ends a process during the leak check at its exit. It writes the second
-# when the system call filter refuses the fork with which it tests ptrace, and then checks for leaks as usual.
-_HARMLESS = re.compile(r"(==\d+==(Unable to get registers from thread \d+\."
-                       r"|WARNING: TestPTrace\(\) failed to fork \(errno 1\))\n?)+")
+# The helper of LeakSanitizer writes this if SIGKILL ends a process during the leak check at its exit.
+_INTERRUPTED_LEAK_CHECK = re.compile(r"(==\d+==Unable to get registers from thread \d+\.\n?)+")
 
 
 def sanitizer_reports(folder):
     """The files in which a sanitizer has reported a fault."""
     return [path for path in Path(folder).glob("san.*")
-            if not _HARMLESS.fullmatch(path.read_text(errors="replace"))]
+            if not _INTERRUPTED_LEAK_CHECK.fullmatch(path.read_text(errors="replace"))]
 
 
 def watch(process, path):
