@@ -86,7 +86,9 @@ target_compile_options(skein_flags INTERFACE
   -Wvla -Wpointer-arith -Wcast-qual -Wwrite-strings -Wformat=2 -Wundef
   -Wimplicit-fallthrough -Wswitch-enum
   # snprintf into a sized buffer cuts on purpose here; gcc warns of it by guessing at lengths.
-  $<$<C_COMPILER_ID:GNU>:-Wlogical-op -Wduplicated-cond -Wno-format-truncation>)
+  $<$<C_COMPILER_ID:GNU>:-Wlogical-op -Wduplicated-cond -Wno-format-truncation>
+  # Integer constants are declared in enums, and some are used in floating-point expressions.
+  $<$<C_COMPILER_ID:Clang>:-Wno-enum-float-conversion>)
 target_link_libraries(skein_flags INTERFACE Threads::Threads)
 
 # skein_harden(<option>): use it if the compiler has it for this processor. CFLAGS that name the option,
