@@ -76,7 +76,7 @@ def test_a_ticket_key_that_no_peer_received_needs_no_operator(make_cluster, rele
     first.wait_ready()
     delete_without_the_others(cluster)
     come_back(cluster, away, join_wait="30s")
-    until(lambda: "rows are in quarantine" in first.log(), "the peer receives the old key", 30, 0.1)
+    cluster.wait_in_step(30)
     for node in (first, away):
         until(lambda: node.api.metric("skein_quarantined") == 0, f"{node.name} deletes the key", 30, 0.1)
 
