@@ -32,7 +32,8 @@ def test_program(name):
     option, landing = CONTROL_FLOW[platform.machine()]
     assert re.search(rf"<main>:\n.*\t({landing})", output("objdump", "--disassemble=main", program))
     # The debug information has each distinct set of options with which a source was compiled.
-    option_sets = re.findall(r"GNU C23 (?!.*-fbuilding-libgcc).*", output("readelf", "--string-dump=.debug_str", program))
+    strings = output("readelf", "--string-dump=.debug_str", program)
+    option_sets = re.findall(r"GNU C23 (?!.*-fbuilding-libgcc).*", strings)
     assert option_sets
     for options in option_sets:
         assert {option, "-fstack-protector-strong", "-fstack-clash-protection",
