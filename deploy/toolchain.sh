@@ -21,10 +21,10 @@ toolchain_has() {
 # toolchain_wrap_gcc PREFIX FOLDER: writes commands that compile against this system's headers and libraries.
 # conda-forge's GCC would use its own glibc, put its prefix in each program's RPATH, and miss Debian's multiarch folders.
 toolchain_wrap_gcc() {
-    local name tools specs
-    tools=$1/bin/$(uname -m)-conda-linux-gnu
-    specs=$("$tools-gcc" -print-file-name=specs) && rm "$specs" || return
-    { "$tools-gcc" -dumpspecs && printf '*multilib:\n.:../lib:%s ;\n\n' "$(uname -m)-linux-gnu"; } >"$specs" || return
+    local name tools specs multiarch
+    tools=$1/bin/$(uname -m)-conda-linux-gnu multiarch=$(uname -m)-linux-gnu
+    specs=$("$tools-gcc" -print-file-name=specs) && rm "$specs" && "$tools-gcc" -dumpspecs >"$specs" || return
+    [ ! -d "/usr/lib/$multiarch" ] || printf '*multilib:\n.:../lib:%s ;\n\n' "$multiarch" >>"$specs"
     for name in cc c++ gcc g++; do
         # Only the sanitizers' libraries are loaded from the prefix, so that other programs run without it.
         printf '#!/bin/bash\n[[ $* != *-fsanitize=* ]] || set -- "$@" -Wl,-rpath,%q\nexec %q --sysroot=/ "$@"\n' \
