@@ -117,7 +117,7 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release")
   skein_harden(-ftrivial-auto-var-init=zero)
   skein_harden(-fcf-protection=full)
   skein_harden(-mbranch-protection=standard)
-  add_link_options(-Wl,-z,relro,-z,now)
+  add_link_options(-Wl,-z,relro,-z,now,--as-needed)
   include(CheckPIESupported)
   check_pie_supported() # executables are then linked with -pie
 endif()

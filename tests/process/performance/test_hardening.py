@@ -48,6 +48,12 @@ def test_a_program_needs_no_library_of_its_compiler(name):
     assert not re.findall(r"libstdc\+\+|libatomic|RUNPATH|RPATH|@GCC_1[3-9]|__cxa_throw", linked)
 
 
+def test_skeind_links_no_library_that_it_does_not_call():
+    """pkg-config names these, and only some builds of GCC leave them out by default."""
+    linked = output("readelf", "--dynamic", Path(BIN, "skeind"))
+    assert "libssl" in linked and not re.findall("libldap|liblber|libcurl", linked)
+
+
 def test_every_source_is_fortified_at_level_3():
     """A program does not record the level."""
     entries = json.loads(Path(BIN, "compile_commands.json").read_text())
