@@ -115,7 +115,7 @@ install -D -t "$root/DEBIAN" $scripts/{postinst,prerm,postrm}
 
 cp deploy/debian/control "$work/debian/"
 zcat "$doc/changelog.gz" >"$work/debian/changelog"
-(cd "$work" && dpkg-shlibdeps "$root"/usr/bin/* &&
+(cd "$work" && dpkg-shlibdeps -l"$(debian_libraries)" "$root"/usr/bin/* &&
     dpkg-gencontrol -p$name -P"$root" -Vskein:Maintainer="$maintainer" -Vskein:Library="$library")
 
 package=$output/${name}_${version}_$architecture.deb

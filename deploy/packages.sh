@@ -116,6 +116,9 @@ packages_need() {
     return 1
 }
 
+# The folder of Debian's libraries. A compiler from elsewhere may have put its libgcc earlier in the loader's path.
+debian_libraries() { echo "/usr/lib/$(dpkg-architecture -qDEB_BUILD_MULTIARCH)"; }
+
 # Reads Ninja's output, and prints a line for each tenth of the build.
 build_progress() {
     local line tenths shown=0 start=$SECONDS

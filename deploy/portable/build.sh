@@ -3,6 +3,8 @@
 # build.sh BUILD-FOLDER OUTPUT-FOLDER VERSION tarball|rpm|cli...: the portable packages of deploy/package.sh.
 set -euo pipefail
 export LC_ALL=C
+# shellcheck source=deploy/packages.sh
+. deploy/packages.sh
 # shellcheck source=deploy/portable/bundle.sh
 . deploy/portable/bundle.sh
 build=$1 output=$2 version=$3

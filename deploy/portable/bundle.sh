@@ -61,9 +61,7 @@ bundle_libraries() {
     # glibc loads libgcc for backtraces. skeind loads libcurl, which skeinctl brings along.
     cc -O2 -s -I. -D_GNU_SOURCE -fstack-protector-strong -fPIC -shared -Wl,-z,relro,-z,now,--no-as-needed \
         -o "$tree/lib/libskein-host.so" node/app/portable_host.c -lcrypto -lgcc_s "${parts[@]}"
-    # Debian's folder comes first, because a compiler from elsewhere may have put its own libgcc in the loader's path.
-    needed=$(LD_LIBRARY_PATH=/usr/lib/$(dpkg-architecture -qDEB_BUILD_MULTIARCH) LD_PRELOAD='' \
-        ldd "${@:2}" "$tree/lib/libskein-host.so")
+    needed=$(LD_LIBRARY_PATH=$(debian_libraries) LD_PRELOAD='' ldd "${@:2}" "$tree/lib/libskein-host.so")
     ! grep 'not found' <<<"$needed" >&2 || return 1
     mapfile -t files < <(grep -oP '/\S+(?= \(0x)' <<<"$needed" | sort -u)
     install -m 755 "${files[@]}" "$tree/lib/"

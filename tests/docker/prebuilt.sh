@@ -5,6 +5,8 @@
 set -euo pipefail
 umask 022
 [ ! -e .git ]
+# shellcheck source=deploy/packages.sh
+. deploy/packages.sh
 build=$1
 
 package() {
@@ -13,7 +15,7 @@ package() {
     for program in "${@:2}"; do
         strip -o "$root/usr/bin/$program" "$build/$program"
     done
-    dpkg-shlibdeps "$root"/usr/bin/*
+    dpkg-shlibdeps -l"$(debian_libraries)" "$root"/usr/bin/*
     dpkg-gencontrol -p"$1" -P"$root" -Vskein:Maintainer=Test -Vskein:Library=
     dpkg-deb -Znone --build "$root" "$1.deb"
 }
