@@ -42,7 +42,7 @@ FIELD_KEYS = {**VALUE_KEYS, "topic": "|".join(TOPICS), "count": rf"[1-9]\d*{CONS
               "range": rf"(?:{NUMBER}\.\.{NUMBER}|{DURATION}\.\.{DURATION}){CONSTANT}",
               "impact": rf"harmless|elsewhere|{RULE}(?:\+{RULE})*", "recheck": "rules|match|nested|code",
               "restricts": "|".join((*RESTRICTIONS, "code", "none")),
-              "merge": "refused|whole|append|prepend|with_backends", "keeps_cache": ""}
+              "merge": "refused|whole|append|prepend|with_backends", "keeps_cache": "", "warning": "[a-z-]+"}
 MESSAGE_KEYS = {"topic": "|".join(list(TOPICS)[1:-1]), "warn": r"\w+(?:,\w+)*"}
 
 
@@ -168,6 +168,8 @@ class Schema:
                 self.check_restriction(message, field)
                 field.require("keeps_cache" not in field.keys or message.name in CACHE_VERSION_MESSAGES,
                               f"keeps_cache has an effect only in {', '.join(CACHE_VERSION_MESSAGES)}")
+        for kind in self.kinds:
+            self.check_warnings(self.messages[kind.fields[1].type])
         self.mention_address_lists()
         self.link_sections()
 
@@ -265,6 +267,13 @@ class Schema:
             field.require(loss != "access" or not message.name.endswith("Spec") or "recheck" in field.keys,
                           "a field that restricts access needs recheck=")
 
+    def check_warnings(self, spec: Message) -> None:
+        """The fields below those of the spec inherit their kind of warning."""
+        deny_lists = [name for field in spec.fields for _, rule, name in field.rules if rule == "allow_nets"]
+        for field in spec.fields:
+            protects = f'"{field.c_name}"' in deny_lists or any(loss != "traffic" for loss, _, _ in field.rules)
+            field.require("warning" in field.keys or not protects, "a field that protects needs warning=")
+
     def check_restriction(self, message: Message, field: Field) -> None:
         kind, recheck = field.keys.get("restricts"), field.keys.get("recheck")
         if message.name not in ROUTE_MESSAGES:
@@ -351,6 +360,13 @@ def impact_rows(schema: Schema) -> Iterator[str]:
                 yield f"IMPACT({', '.join(cells)})"
 
 
+def warning_rows(schema: Schema) -> Iterator[str]:
+    for message in schema.messages.values():
+        for field in message.fields:
+            if kind := field.keys.get("warning"):
+                yield f'WARNING({message.c_name}, "{field.c_name}", WARNING_{kind.upper().replace("-", "_")})'
+
+
 def restriction_rows(schema: Schema) -> Iterator[str]:
     for message in schema.messages.values():
         for field in message.fields:
@@ -363,7 +379,7 @@ def c_tables(schema: Schema) -> Iterator[str]:
     yield f"/* {NOTICE} */\n/* A source defines the macro of the table that it needs, and then includes this file. */"
     for macro, rows in (("FIELD", field_rows(schema)), ("CONSTANT", constant_rows(schema)),
                         ("FEATURE", sorted(feature_rows(schema))), ("IMPACT", impact_rows(schema)),
-                        ("RESTRICTION", restriction_rows(schema))):
+                        ("WARNING", warning_rows(schema)), ("RESTRICTION", restriction_rows(schema))):
         yield from (f"\n#ifdef {macro}", *rows, f"#undef {macro}", "#endif")
 
 

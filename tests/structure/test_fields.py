@@ -49,6 +49,7 @@ def test_the_reference_marks_the_fields_of_this_release():
     (["since=0.4"], "impact= is missing"),
     (["since=99.0 impact=harmless"], "does not exist"),
     (["since=0.4 impact=access"], "impact=access is malformed"),
+    (["since=0.4 impact=protection:kept"], "needs warning="),
     (["since=0.4 impact=access:kept"], "needs recheck="),
     (["since=0.4 impact=access:kept recheck=rules"], "needs restricts="),
     (["since=0.4 topic=access impact=protection:kept"], "needs restricts="),

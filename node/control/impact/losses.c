@@ -52,12 +52,11 @@ void losses_add(struct loss_list *list, const struct kind *kind, const char *id,
     mem_free(key);
 }
 
-static enum warning_kind warning_of(const struct finding *finding, enum loss_class loss,
-                                    const char *text)
+static enum warning_kind warning_of(const struct finding *finding, const struct field_loss *lost)
 {
     const struct takeover *takeover = finding->takeover;
     if (finding->successor == NULL) {
-        return loss == LOSS_TRAFFIC ? WARNING_TRAFFIC : protection_warning_kind(text);
+        return lost->warning;
     }
     if (takeover != NULL && takeover->is_exposure) {
         return WARNING_SECOND_HOST;
@@ -66,33 +65,39 @@ static enum warning_kind warning_of(const struct finding *finding, enum loss_cla
                                                                     : WARNING_MOVED_REQUESTS;
 }
 
-static void on_loss(void *context, enum loss_class loss, const char *text)
+static void on_loss(void *context, const struct field_loss *lost)
 {
     const struct finding *finding = context;
     const struct object *successor = finding->successor;
     const struct takeover *takeover = finding->takeover;
-    int field_len = (int)strcspn(text, " ");
     char *cause = NULL;
     if (successor == NULL) {
-        cause = mem_printf("%s: %s", loss == LOSS_TRAFFIC ? "traffic" : "protection", text);
+        cause = mem_printf("%s: %s %s", lost->loss == LOSS_TRAFFIC ? "traffic" : "protection",
+                           lost->path, lost->words);
     } else if (takeover != NULL && takeover->kind == TAKEOVER_HANDSHAKE) {
-        cause = mem_printf("protection: other routes of %s would be served without the same %.*s",
-                           takeover->to->host->name, field_len, text);
+        cause = mem_printf("protection: other routes of %s would be served without the same %s",
+                           takeover->to->host->name, lost->path);
     } else if (takeover != NULL && takeover_check(takeover) == MOVE_IMPOSSIBLE) {
         return;
     } else if (takeover != NULL && takeover_check(takeover) == MOVE_POSSIBLE) {
-        cause = mem_printf(UNPROVED_TEXT "Route %s takes no requests without the same %.*s",
-                           successor->id, field_len, text);
+        cause = mem_printf(UNPROVED_TEXT "Route %s takes no requests without the same %s",
+                           successor->id, lost->path);
     } else if (takeover != NULL && takeover->is_exposure) {
-        cause = mem_printf("protection: Route %s would serve its paths on %s without the same %.*s",
-                           successor->id, takeover->to->host->name, field_len, text);
+        cause = mem_printf("protection: Route %s would serve its paths on %s without the same %s",
+                           successor->id, takeover->to->host->name, lost->path);
     } else {
-        cause = mem_printf("protection: %s %s would take %s without the same %.*s",
-                           successor->kind->name, successor->id,
-                           takeover != NULL ? "requests" : "the port", field_len, text);
+        cause =
+            mem_printf("protection: %s %s would take %s without the same %s", successor->kind->name,
+                       successor->id, takeover != NULL ? "requests" : "the port", lost->path);
     }
-    losses_add(finding->list, finding->kind, finding->id, warning_of(finding, loss, text), cause);
+    losses_add(finding->list, finding->kind, finding->id, warning_of(finding, lost), cause);
     mem_free(cause);
+}
+
+/* The finding has a successor, which decides the words and the kind of the warning. */
+static void on_move_without(struct finding *finding, const char *path)
+{
+    on_loss(finding, &(struct field_loss){.loss = LOSS_ACCESS, .path = path});
 }
 
 static const ProtobufCMessage *spec_of(const void *message)
@@ -305,7 +310,8 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
                            spec_of(change->message));
         if (list->is_undo && type == &skein__route__descriptor && old != NULL && route != NULL &&
             restores_credentials(route_spec(old)->auth, route->spec->auth)) {
-            on_loss(&finding, LOSS_ACCESS, "spec.auth would accept its earlier credentials");
+            on_loss(&finding, &(struct field_loss){LOSS_ACCESS, WARNING_AUTH, "spec.auth",
+                                                   "would accept its earlier credentials"});
         }
     }
 }
@@ -409,19 +415,19 @@ static void compare_successor(struct finding *finding, const struct preview *aft
         change_set_find(&after->changes, finding->kind, finding->successor->id) == NULL;
     if (from->auth != NULL && to->auth != NULL && (!takeover->to_is_new || has_waited) &&
         credentials_differ(from->auth, to->auth)) {
-        on_loss(finding, LOSS_ACCESS, "spec.auth");
+        on_move_without(finding, "spec.auth");
     }
     if ((to->n_allow_from + to->n_deny_from > 0 || (to->auth != NULL && to->auth->n_exempt > 0) ||
          (to->match != NULL && to->match->n_clients > 0)) &&
         route_restrictions(&from->base, NULL, IGNORED_BY_MOVES | RESTRICTS_METHODS) != 0 &&
         messages_differ(from->client_address, to->client_address)) {
-        on_loss(finding, LOSS_ACCESS, "spec.clientAddress");
+        on_move_without(finding, "spec.clientAddress");
     }
     /* impact.c reports a new route without TLS. A wider host is another site. */
     if (!takeover->is_tls && !route_accepts_plaintext(from) && route_accepts_plaintext(to) &&
         (to->tls != NULL || !takeover->to_is_new) &&
         strcmp(takeover->from->host->name, takeover->to->host->name) == 0) {
-        on_loss(finding, LOSS_ACCESS, "spec.tls.insecure");
+        on_move_without(finding, "spec.tls.insecure");
     }
 }
 

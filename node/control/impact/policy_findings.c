@@ -13,12 +13,12 @@
 #include <stdio.h>
 #include <string.h>
 
-static void add_field_name(void *context, enum loss_class loss, const char *text)
+static void add_field_name(void *context, const struct field_loss *lost)
 {
     char **names = context;
-    if (loss != LOSS_TRAFFIC) {
-        char *longer = mem_printf("%s%s%.*s", *names != NULL ? *names : "",
-                                  *names != NULL ? ", " : "", (int)strcspn(text, " "), text);
+    if (lost->loss != LOSS_TRAFFIC) {
+        char *longer = mem_printf("%s%s%s", *names != NULL ? *names : "",
+                                  *names != NULL ? ", " : "", lost->path);
         mem_free(*names);
         *names = longer;
     }

@@ -145,15 +145,29 @@ const void *field_pointer(const struct field_values *values)
     return values->count > 0 ? *(const void *const *)values->items : NULL;
 }
 
+static enum warning_kind warning_of(const struct field_change *change, const char *field)
+{
+    if (change->row->loss == LOSS_TRAFFIC) {
+        return WARNING_TRAFFIC;
+    }
+    enum warning_kind kind = protection_warning_kind(change, field);
+    bool is_list = kind == WARNING_BLOCK_LIST || kind == WARNING_ALLOW_LIST;
+    if (is_list && values_of(change->after.message, field).count == 0) {
+        return WARNING_ADDRESS_RULE;
+    }
+    return kind;
+}
+
 static void report(const struct field_change *change, const char *field, const char *words)
 {
     char name[JSON_NAME_MAX];
     const ProtobufCFieldDescriptor *descriptor =
         protobuf_c_message_descriptor_get_field_by_name(change->row->type, field);
-    char *text = mem_printf("%s.%s %s", change->path, json_field_name(descriptor, name), words);
+    char *path = mem_printf("%s.%s", change->path, json_field_name(descriptor, name));
+    const struct field_loss lost = {change->row->loss, warning_of(change, field), path, words};
     work_count(500);
-    change->query->report(change->query->context, change->row->loss, text);
-    mem_free(text);
+    change->query->report(change->query->context, &lost);
+    mem_free(path);
 }
 
 static bool is_compared(const struct protection_query *query, const struct protection_row *row)
@@ -163,7 +177,8 @@ static bool is_compared(const struct protection_query *query, const struct prote
            (query->is_undo && row->rule == rule_rate_limits);
 }
 
-static void compare_messages(const struct protection_query *query, const char *path,
+static void compare_messages(const struct protection_query *query,
+                             const struct field_change *parent, const char *path,
                              const ProtobufCMessage *before, const ProtobufCMessage *after)
 {
     if (before == after) {
@@ -183,6 +198,7 @@ static void compare_messages(const struct protection_query *query, const char *p
         }
         const struct field_change change = {
             .query = query,
+            .parent = parent,
             .row = row,
             .field = protobuf_c_message_descriptor_get_field_by_name(type, row->fields),
             .path = path,
@@ -205,7 +221,7 @@ void protection_descend(const struct field_change *change, const void *before, c
     if (before != after) {
         (void)snprintf(path, sizeof(path), "%s.%s", change->path,
                        json_field_name(change->field, name));
-        compare_messages(change->query, path, before, after);
+        compare_messages(change->query, change, path, before, after);
     }
 }
 
@@ -250,7 +266,7 @@ void protection_compare(const struct protection_query *query, const ProtobufCMes
          (query->access_only && !route_serves_content(next)))) {
         return;
     }
-    compare_messages(query, "spec", inherit(before, query->settings, &storage[0]),
+    compare_messages(query, NULL, "spec", inherit(before, query->settings, &storage[0]),
                      inherit(after, query->settings, &storage[1]));
 }
 

@@ -16,6 +16,14 @@ enum loss_class {
     LOSS_TRAFFIC,    /* clients that were served are not */
 };
 
+/* What the second spec loses in one field. It quotes no value. */
+struct field_loss {
+    enum loss_class loss;
+    enum warning_kind warning;
+    const char *path;  /* such as "spec.auth" */
+    const char *words; /* that follow the path in a warning, such as "would be removed" */
+};
+
 struct protection_query {
     const Skein__SettingsSpec *settings; /* that routes inherit from; may be NULL */
     const char *ids[2];                  /* of the two objects, for their address lists */
@@ -24,17 +32,13 @@ struct protection_query {
     bool trades_addresses; /* the write passes addresses between the TcpRoutes of a port */
     bool is_undo;          /* these two are those of struct admin_prediction */
     bool ignores_addresses;
-    /* `text` names a field, as in "spec.auth would be removed". It quotes no value. */
-    void (*report)(void *context, enum loss_class loss, const char *text);
+    void (*report)(void *context, const struct field_loss *lost);
     void *context;
 };
 
 /* Both specs have the same type. Either may be NULL, which stands for the defaults. */
 void protection_compare(const struct protection_query *query, const ProtobufCMessage *before,
                         const ProtobufCMessage *after);
-
-/* The kind of warning for a text of `report`. WARNING_UNCHECKED: its field has none. */
-enum warning_kind protection_warning_kind(const char *text);
 
 /* The restrictions that requests may lose when they move to another route. */
 #define IGNORED_BY_MOVES (RESTRICTS_RATE | RESTRICTS_DETECTING_WAF)

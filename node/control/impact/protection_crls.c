@@ -11,11 +11,16 @@
 
 #include <string.h>
 
-static void report(const struct field_change *change, enum loss_class loss, const char *words)
+static void report(const struct field_change *change, enum loss_class loss, const char *field,
+                   const char *words)
 {
-    char *text = mem_printf("%s.clientAuth.%s", change->path, words);
-    change->query->report(change->query->context, loss, text);
-    mem_free(text);
+    char *path = mem_printf("%s.clientAuth.%s", change->path, field);
+    enum warning_kind warning = WARNING_TRAFFIC;
+    if (loss != LOSS_TRAFFIC) {
+        warning = protection_warning_kind(change, change->row->fields);
+    }
+    change->query->report(change->query->context, &(struct field_loss){loss, warning, path, words});
+    mem_free(path);
 }
 
 static bool texts_differ(const char *a, const char *b)
@@ -122,16 +127,16 @@ void protection_check_lockout(const struct field_change *change)
     bool refuses_all = admitted && !has_current_list(next, NULL);
     bool refuses_some = old != NULL && locks_out_issuer(before, old, next);
     if (fetches && (refuses_all || refuses_some)) {
-        report(change, LOSS_TRAFFIC,
-               "crlUrls would refuse client certificates until the first list of their CA "
+        report(change, LOSS_TRAFFIC, "crlUrls",
+               "would refuse client certificates until the first list of their CA "
                "arrives; to avoid that, also put the current list into `crl`");
     } else if (refuses_all) {
-        report(change, LOSS_TRAFFIC,
-               "crl would have no current list that a certificate in `ca` has signed, so all "
+        report(change, LOSS_TRAFFIC, "crl",
+               "would have no current list that a certificate in `ca` has signed, so all "
                "client certificates would be refused, unless clients send the list's issuer");
     } else if (refuses_some) {
-        report(change, LOSS_TRAFFIC,
-               "crl would have no current list for one of the CAs, so its client certificates "
+        report(change, LOSS_TRAFFIC, "crl",
+               "would have no current list for one of the CAs, so its client certificates "
                "would be refused");
     }
     shared_unref(old);
@@ -160,12 +165,11 @@ void protection_compare_crls(const struct field_change *change)
                       tls_client_trust_find(next, &crl->signer) != NULL;
     }
     if (is_older) {
-        report(
-            change, change->row->loss,
-            "crl would have an older list of the same issuer, which may readmit revoked clients");
+        report(change, change->row->loss, "crl",
+               "would have an older list of the same issuer, which may readmit revoked clients");
     }
     if (is_dropped) {
-        report(change, change->row->loss, "crl would lose the list of a CA that stays trusted");
+        report(change, change->row->loss, "crl", "would lose the list of a CA that stays trusted");
     }
     shared_unref(old);
     shared_unref(next);

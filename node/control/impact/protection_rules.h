@@ -22,6 +22,7 @@ struct field_values {
 /* One field in both specs. */
 struct field_change {
     const struct protection_query *query;
+    const struct field_change *parent; /* of the enclosing message, or NULL in the spec itself */
     const struct protection_row *row;
     const ProtobufCFieldDescriptor *field;
     const char *path; /* of the enclosing message, such as "spec.tls" */
@@ -43,6 +44,10 @@ struct protection_row {
 
 extern const struct protection_row protection_rows[];
 extern const size_t protection_row_count;
+
+/* The kind of warning for the changed field or its sibling, which may be inherited from a parent.
+ * WARNING_UNCHECKED: it has none. */
+enum warning_kind protection_warning_kind(const struct field_change *change, const char *field);
 
 /* Applies the rows of the field's message type. Either message may be NULL. */
 void protection_descend(const struct field_change *change, const void *before, const void *after);

@@ -1,6 +1,5 @@
 /*
- * The impact rules that objects.proto declares. proto/COMPAT.md explains their classes.
- * A second table gives each field its kind of warning.
+ * The impact rules and the kinds of warnings that objects.proto declares; see proto/COMPAT.md.
  */
 #include "node/control/impact/protection_rules.h"
 
@@ -21,53 +20,25 @@ const struct protection_row protection_rows[] = {
 
 const size_t protection_row_count = ARRAY_LEN(protection_rows);
 
-/* A path below "spec" includes the fields within it. The first row that has a field decides. */
+#define WARNING(message, name, kind) {&skein__##message##__descriptor, (name), (kind)},
+
 static const struct {
+    const ProtobufCMessageDescriptor *type;
+    const char *field;
     enum warning_kind kind;
-    const char *paths;
 } warning_rows[] = {
-    {WARNING_CLIENT_CERTIFICATE, "tls.clientAuth"},
-    {WARNING_BLOCK_LIST, "denyFrom denyPeers"},
-    {WARNING_ALLOW_LIST, "allowFrom allowPeers"},
-    {WARNING_AUTH, "auth adminAuth"},
-    {WARNING_METHODS, "denyMethods"},
-    {WARNING_REFUSAL, "respond"},
-    {WARNING_WAF, "waf wafOnly"},
-    {WARNING_LIMITS, "rateLimit rateLimits limits timeouts quota namespaceQuota cacheBytes "
-                     "cache.namespaceBytes acme.namespaceOrders"},
-    {WARNING_TLS, "tls hsts requiredHsts protocol strictSni encryptForwarding"},
-    {WARNING_HEADERS, "headers cors tracing"},
-    {WARNING_CACHE, "cache"},
-    {WARNING_TRUSTED_PROXIES, "trustedProxies clientAddress forwarded"},
-    {WARNING_LISTENERS, "listeners addresses"},
-    {WARNING_POLICY, "enforced"},
-    {WARNING_TENANCY, "admission shareHost namespaces allowNamespaces endpointPolicy "
-                      "denyLocalAddresses clientPorts acme "
-                      "clusterCa"},
-    {WARNING_TOKEN, "role namespace expires"},
-    {WARNING_HARDENING, "dropUnusualHeaders upgrades dotSegments mergeSlashes blockCrashingRoutes "
-                        "alerts"},
+#include "proto/fields.inc"
 };
 
-static bool has_path(const char *paths, const char *text)
-{
-    for (size_t len; *paths != '\0'; paths += len + (paths[len] == ' ')) {
-        len = strcspn(paths, " ");
-        if (strncmp(paths, text, len) == 0 && (text[len] == '.' || text[len] == ' ')) {
-            return true;
-        }
-    }
-    return false;
-}
-
-enum warning_kind protection_warning_kind(const char *text)
+enum warning_kind protection_warning_kind(const struct field_change *change, const char *field)
 {
     for (size_t i = 0; i < ARRAY_LEN(warning_rows); i++) {
-        if (has_path(warning_rows[i].paths, text + strlen("spec."))) {
-            enum warning_kind kind = warning_rows[i].kind;
-            bool is_list = kind == WARNING_BLOCK_LIST || kind == WARNING_ALLOW_LIST;
-            return is_list && strstr(text, REMOVED_TEXT) != NULL ? WARNING_ADDRESS_RULE : kind;
+        if (warning_rows[i].type == change->row->type &&
+            strcmp(warning_rows[i].field, field) == 0) {
+            return warning_rows[i].kind;
         }
     }
-    return WARNING_UNCHECKED;
+    const struct field_change *parent = change->parent;
+    return parent != NULL ? protection_warning_kind(parent, parent->row->fields)
+                          : WARNING_UNCHECKED;
 }

@@ -236,7 +236,7 @@ static void add_sample(struct route_samples *samples, struct route_sample sample
     }
 }
 
-static void count_loss(void *count, enum loss_class loss UNUSED, const char *text UNUSED)
+static void count_loss(void *count, const struct field_loss *lost UNUSED)
 {
     ++*(size_t *)count;
 }

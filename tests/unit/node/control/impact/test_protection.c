@@ -3,7 +3,6 @@
 #include "node/base/work_count.h"
 #include "node/control/impact/impact_int.h"
 #include "node/control/impact/protection_rules.h"
-#include "proto/codec/json.h"
 #include "tests/support/unit.h"
 
 #include <stdio.h>
@@ -15,22 +14,6 @@ static void every_row_names_only_fields(UNUSED void **state)
          row < protection_rows + protection_row_count; row++) {
         if (protobuf_c_message_descriptor_get_field_by_name(row->type, row->fields) == NULL) {
             fail_msg("%s: \"%s\"", row->type->short_name, row->fields);
-        }
-    }
-}
-
-static void every_protecting_field_has_a_kind_of_warning(UNUSED void **state)
-{
-    for (const struct protection_row *row = protection_rows;
-         row < protection_rows + protection_row_count; row++) {
-        char name[JSON_NAME_MAX];
-        char text[FIELD_PATH_SIZE];
-        (void)json_field_name(
-            protobuf_c_message_descriptor_get_field_by_name(row->type, row->fields), name);
-        (void)snprintf(text, sizeof(text), "spec.%s " WEAKER_TEXT, name);
-        if (strstr(row->type->short_name, "Spec") != NULL && row->loss != LOSS_TRAFFIC &&
-            protection_warning_kind(text) == WARNING_UNCHECKED) {
-            fail_msg("%s.%s", row->type->short_name, name);
         }
     }
 }
@@ -143,7 +126,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_row_names_only_fields),
-        cmocka_unit_test(every_protecting_field_has_a_kind_of_warning),
         cmocka_unit_test(samples_match_their_expressions),
         cmocka_unit_test(a_lead_is_only_what_every_match_starts_with),
         cmocka_unit_test(no_prefix_of_a_match_is_ruled_out),
