@@ -11,13 +11,13 @@
 #include "node/vip/links/leftover.h"
 #include "node/vip/links/vip_net_int.h"
 #include "tests/support/unit.h"
+#include "tests/unit/node/vip/run.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
-#include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -78,22 +78,6 @@ static void on_guard(void *ctx, bool again)
 }
 
 /* ---- the lab ---- */
-
-static bool run(const char *line)
-{
-    char copy[256], *argv[24], *rest = NULL;
-    size_t count = 0;
-    pid_t pid = -1;
-    int status = -1;
-    (void)snprintf(copy, sizeof(copy), "%s", line);
-    for (char *word = strtok_r(copy, " ", &rest); word != NULL && count + 1 < ARRAY_LEN(argv);
-         word = strtok_r(NULL, " ", &rest)) {
-        argv[count++] = word;
-    }
-    argv[count] = NULL;
-    return posix_spawnp(&pid, argv[0], NULL, NULL, argv, environ) == 0 &&
-           waitpid(pid, &status, 0) == pid && status == 0;
-}
 
 static void enter(int ns)
 {
