@@ -79,6 +79,8 @@ endforeach()
 foreach(name explain placement routing routing_tcp routing_tls)
   target_link_options(node_control_test_${name} PRIVATE -Wl,--allow-multiple-definition)
 endforeach()
+# This one holds the DNS thread in a query until the stop waits for it.
+target_link_options(node_control_test_dns_server PRIVATE -Wl,--wrap=dns_respond,--wrap=pthread_join)
 
 foreach(part sim fuzz process bench net)
   add_subdirectory(${part})
