@@ -34,6 +34,7 @@ struct outage {
     unsigned failed_rounds; /* since the last one that passed */
     bool is_wanted;         /* since the last tick */
     bool is_running;
+    char route[OBJECT_ID_MAX + 1]; /* the first by id of those that fail */
     char address[ENDPOINT_TEXT_MAX];
     char backend[];
 };
@@ -54,7 +55,8 @@ static bool may_probe(const struct control *control, const char *backend)
 }
 
 /* outage_check.want */
-static enum outage_state want(void *ctx, const char *backend, const char *address)
+static enum outage_state want(void *ctx, const char *route, const char *backend,
+                              const char *address)
 {
     struct outage_probes *outages = ctx;
     if (!may_probe(outages->control, backend)) {
@@ -71,7 +73,10 @@ static enum outage_state want(void *ctx, const char *backend, const char *addres
         HASH_ADD_KEYPTR(hh, outages->table, outage->backend, (unsigned)len, outage);
         DL_APPEND(outages->queue, outage);
     }
-    (void)snprintf(outage->address, sizeof(outage->address), "%s", address);
+    if (!outage->is_wanted || strcmp(route, outage->route) < 0) {
+        (void)snprintf(outage->route, sizeof(outage->route), "%s", route);
+        (void)snprintf(outage->address, sizeof(outage->address), "%s", address);
+    }
     outage->is_wanted = true;
     outage->wanted_ms = time_mono_ms();
     return outage->state;
@@ -121,8 +126,8 @@ static void start_next_round(struct outage_probes *outages, uint64_t now_ms)
     end_turn(outages, outage);
     outage->due_ms = now_ms + ROUND_INTERVAL_MS;
     outage->is_running = may_probe(outages->control, outage->backend) &&
-                         probes_run_own(outages->control->probes, outage->backend, outage->address,
-                                        on_round_ended, outage);
+                         probes_run_own(outages->control->probes, outage->route, outage->backend,
+                                        outage->address, on_round_ended, outage);
     if (!outage->is_running) {
         on_round_ended(outage, OWN_PROBE_UNKNOWN);
     }

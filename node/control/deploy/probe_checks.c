@@ -56,6 +56,7 @@ static int add_bare_connect(struct probe_checks *checks, const struct pool *pool
 
 struct route_choice {
     const struct pool *pool;
+    const char *only; /* the id of the one acceptable Route, or NULL */
     const struct route *route;
 };
 
@@ -63,6 +64,9 @@ struct route_choice {
 static bool prefer_route(void *arg, const struct route *route)
 {
     struct route_choice *choice = arg;
+    if (choice->only != NULL && strcmp(route->id, choice->only) != 0) {
+        return true;
+    }
     for (size_t i = 0; i < route->target_count && route->admitted && !route->refused; i++) {
         if (route->pools[i] == choice->pool &&
             (choice->route == NULL || strcmp(route->id, choice->route->id) < 0)) {
@@ -160,7 +164,7 @@ static bool uses_traffic_port(const Skein__HealthCheck *check,
     return true;
 }
 
-int probe_checks_init(struct probe_checks *checks, const struct pool *pool,
+int probe_checks_init(struct probe_checks *checks, const struct pool *pool, const char *route,
                       const Skein__Deploy__ProbeRequest *request, struct err_info *err)
 {
     *checks = (struct probe_checks){0};
@@ -176,8 +180,11 @@ int probe_checks_init(struct probe_checks *checks, const struct pool *pool,
                                    "the health check", err) != RC_OK) {
         return RC_INVALID;
     }
-    struct route_choice choice = {.pool = pool};
+    struct route_choice choice = {.pool = pool, .only = route};
     pool_routes_each(pool, prefer_route, &choice);
+    if (route != NULL && choice.route == NULL) {
+        return err_set(err, RC_INVALID, "the Backend is no target of Route %s", route);
+    }
     bool only_connects =
         !is_configured || (check.type == SKEIN__HEALTH_CHECK__TYPE__Tcp && check.n_steps == 0);
     if (request->path != NULL || (only_connects && carries_http(pool, choice.route))) {

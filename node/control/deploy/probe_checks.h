@@ -22,9 +22,11 @@ struct probe_checks {
     char text[PROBE_CHECKS_TEXT_MAX]; /* for people */
 };
 
-/* RC_INVALID: the Backend cannot be probed in this way. Always call probe_checks_deinit. */
+/* The GET follows the Route with the id `route`, or the Backend's first Route if that is NULL.
+ * RC_INVALID: the Backend cannot be probed in this way. Always call probe_checks_deinit. */
 MUST_CHECK int probe_checks_init(struct probe_checks *checks, const struct pool *pool,
-                                 const Skein__Deploy__ProbeRequest *request, struct err_info *err);
+                                 const char *route, const Skein__Deploy__ProbeRequest *request,
+                                 struct err_info *err);
 void probe_checks_deinit(struct probe_checks *checks);
 
 #endif

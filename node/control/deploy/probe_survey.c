@@ -35,7 +35,7 @@ int probes_call(const struct control *control, const Skein__Deploy__ProbeRequest
         return err_set(err, RC_NOT_FOUND, "there is no Backend \"%s\"", request->backend);
     }
     struct probe_checks checks;
-    int rc = probe_checks_init(&checks, pool, request, err);
+    int rc = probe_checks_init(&checks, pool, NULL, request, err);
     probe_checks_deinit(&checks);
     if (rc != RC_OK) {
         return rc;

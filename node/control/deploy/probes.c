@@ -425,12 +425,12 @@ static const struct pool *admit_request(const struct probes *probes,
 }
 
 /* Takes the request, unless it returns NULL. The caller adds the targets. */
-static struct probe_run *run_new(struct probes *probes, const struct pool *pool,
+static struct probe_run *run_new(struct probes *probes, const struct pool *pool, const char *route,
                                  Skein__Deploy__ProbeRequest *request, struct err_info *err)
 {
     struct probe_run *run = mem_new(sizeof(*run));
     *run = (struct probe_run){.probes = probes, .request = request};
-    if (probe_checks_init(&run->checks, pool, request, err) != RC_OK) {
+    if (probe_checks_init(&run->checks, pool, route, request, err) != RC_OK) {
         probe_checks_deinit(&run->checks);
         mem_free(run);
         return NULL;
@@ -446,7 +446,7 @@ static struct probe_run *run_new(struct probes *probes, const struct pool *pool,
 static int run_begin(struct probes *probes, const struct pool *pool, struct rpc_reply reply,
                      Skein__Deploy__ProbeRequest *request, struct err_info *err)
 {
-    struct probe_run *run = run_new(probes, pool, request, err);
+    struct probe_run *run = run_new(probes, pool, NULL, request, err);
     if (run == NULL) {
         return RC_INVALID;
     }
@@ -513,7 +513,8 @@ static size_t choose_endpoints(const struct pool_expansion *expansion, const cha
 }
 
 /* The run has one result, which all its targets share. */
-static struct probe_run *own_run_new(struct probes *probes, const struct pool *pool)
+static struct probe_run *own_run_new(struct probes *probes, const struct pool *pool,
+                                     const char *route)
 {
     char *addresses[] = {unconst("")};
     Skein__Deploy__ProbeRequest draft = SKEIN__DEPLOY__PROBE_REQUEST__INIT;
@@ -523,7 +524,7 @@ static struct probe_run *own_run_new(struct probes *probes, const struct pool *p
     Skein__Deploy__ProbeRequest *request = skein__deploy__probe_request__unpack(
         NULL, skein__deploy__probe_request__pack(&draft, bytes), bytes);
     struct err_info err = {0};
-    struct probe_run *run = request != NULL ? run_new(probes, pool, request, &err) : NULL;
+    struct probe_run *run = request != NULL ? run_new(probes, pool, route, request, &err) : NULL;
     if (run == NULL) {
         skein__deploy__probe_request__free_unpacked(request, NULL);
     }
@@ -539,8 +540,9 @@ static const char *authority_of(const struct endpoint_node *node, const struct e
     return target != NULL ? target->authority : endpoint_spec(endpoint_object(node))->address;
 }
 
-bool probes_run_own(struct probes *probes, const char *backend, const char *address,
-                    void (*done)(void *arg, enum own_probe_result result), void *arg)
+bool probes_run_own(struct probes *probes, const char *route, const char *backend,
+                    const char *address, void (*done)(void *arg, enum own_probe_result result),
+                    void *arg)
 {
     const struct routing *routing = probes->control->routing;
     const struct pool *pool = pool_named(routing, backend);
@@ -552,7 +554,7 @@ bool probes_run_own(struct probes *probes, const char *backend, const char *addr
     pool_expand(pool, &expansion);
     size_t chosen[OWN_ADDRESSES_MAX];
     size_t count = choose_endpoints(&expansion, address, chosen);
-    struct probe_run *run = count > 0 ? own_run_new(probes, pool) : NULL;
+    struct probe_run *run = count > 0 ? own_run_new(probes, pool, route) : NULL;
     if (run != NULL) {
         run->done = done;
         run->done_arg = arg;

@@ -29,12 +29,13 @@ MUST_CHECK int probes_survey(void *ctx, const Skein__Deploy__ProbeRequest *reque
 enum own_probe_result { OWN_PROBE_UNKNOWN, OWN_PROBE_PASSED, OWN_PROBE_FAILED };
 
 /*
- * Sends the GET of a deployment from this node to a few of the Backend's endpoints, among them the
- * one at `address`. It has failed if it fails at all of them. Deployments neither use the result
- * nor count the probe. If it returns true, `done` runs later.
+ * Sends a GET for the Route's host and path from this node to a few of the Backend's endpoints,
+ * among them the one at `address`. It has failed if it fails at all of them. Deployments neither
+ * use the result nor count the probe. If it returns true, `done` runs later.
  */
-bool probes_run_own(struct probes *probes, const char *backend, const char *address,
-                    void (*done)(void *arg, enum own_probe_result result), void *arg);
+bool probes_run_own(struct probes *probes, const char *route, const char *backend,
+                    const char *address, void (*done)(void *arg, enum own_probe_result result),
+                    void *arg);
 
 /* The calls of probes_survey that have not ended. */
 struct probe_survey **probes_surveys(struct probes *probes);

@@ -94,7 +94,7 @@ static enum outage_state check_outage(const struct failure_context *context,
         strcmp(parts->kind, "Route") != 0) {
         return OUTAGE_UNCHECKED;
     }
-    return context->outage.want(context->outage.ctx, parts->backend, parts->address);
+    return context->outage.want(context->outage.ctx, parts->route, parts->backend, parts->address);
 }
 
 static const char *describe_outage(enum outage_state outage)

@@ -17,7 +17,8 @@ enum outage_state {
 struct outage_check {
     /* Runs once a second for each Route whose requests all fail at this Backend. `address` is that
      * of an endpoint which has failed them. Without it, every outage is OUTAGE_UNCHECKED. */
-    enum outage_state (*want)(void *ctx, const char *backend, const char *address);
+    enum outage_state (*want)(void *ctx, const char *route, const char *backend,
+                              const char *address);
     void *ctx;
 };
 

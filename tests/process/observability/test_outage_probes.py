@@ -77,6 +77,20 @@ def test_one_client_cannot_page_and_without_a_webhook_nothing_is_sent(cluster, r
     assert not incidents(node, subject) and not receiver.got("chat")
 
 
+def test_a_client_causes_no_request_for_a_route_that_refuses_it(cluster, receiver, unique, make_origin):
+    origin = make_origin("app", status=lambda path: 500 if path == "/shop/bug" else 200)
+    host = f"{unique}.test"
+    apply(cluster, backend("app", origin.address, namespace=unique),
+          route("cron", host, "app", namespace=unique, path="/tasks/run", allowFrom=["192.0.2.1"]),
+          route("shop", host, "app", namespace=unique, path="/shop"))
+
+    def fail():
+        assert client.request(cluster[0].http_port, "GET", "/shop/bug", headers={"Host": host}).status == 500
+        return probes(origin)
+
+    assert set(until(fail, "the node sends its own request", 60, pause=0.25)) == {("GET", "/shop")}
+
+
 def test_an_outage_with_one_client_is_sent_and_resolved(cluster, receiver, unique, make_origin):
     """The client uses the node that is no owner. With passiveCheck, ejections are the only other problems."""
     sole, *pair = origins = [make_origin(name, status=lambda _: 500) for name in "abc"]
