@@ -234,6 +234,9 @@ static void tier_object_changed(void *self, const struct objects_change *change)
     char key[OBJECT_ID_MAX + 32];
     if (kind_is_endpoint(object->kind)) {
         (void)endpoint_backend_id(object->id, key);
+        if (change->now == NULL) {
+            verdicts_note_deletion(tier->verdicts, key);
+        }
     } else if (kind_is_backend(object->kind)) {
         (void)snprintf(key, sizeof(key), "%s", object->id);
     } else if (is_shard) {

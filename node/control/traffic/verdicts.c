@@ -22,6 +22,7 @@ enum {
     TICKS_TO_REPORT = 3, /* among the last HISTORY_TICKS */
     HISTORY_TICKS = 5,
     TICKS_TO_WITHDRAW = 2,
+    DELETION_TICKS = 60, /* until the requests at a deleted endpoint have usually ended */
     REPORT_TEXT_MAX = 32,
     NODE_TEXT_MAX = 128,
     SUBJECT_MAX = OBJECT_ID_MAX + 16,
@@ -39,8 +40,9 @@ struct tracked_endpoint {
 struct verdicts {
     struct routing *routing;
     struct reports *reports;
-    json_t *backends; /* a set of those that the next tick examines */
-    json_t *counts;   /* namespace -> how many of its endpoints are tracked */
+    json_t *backends;  /* a set of those that the next tick examines */
+    json_t *counts;    /* namespace -> how many of its endpoints are tracked */
+    json_t *deletions; /* Backend -> how many ticks ago one of its endpoints was deleted */
     struct tracked_endpoint *tracked;
     struct compared_backend *outliers;
 };
@@ -56,7 +58,11 @@ struct finding {
 struct verdicts *verdicts_new(struct routing *routing, struct reports *reports)
 {
     struct verdicts *verdicts = mem_new(sizeof(*verdicts));
-    *verdicts = (struct verdicts){routing, reports, json_object(), json_object(), NULL, NULL};
+    *verdicts = (struct verdicts){.routing = routing,
+                                  .reports = reports,
+                                  .backends = json_object(),
+                                  .counts = json_object(),
+                                  .deletions = json_object()};
     return verdicts;
 }
 
@@ -72,6 +78,7 @@ void verdicts_free(struct verdicts *verdicts)
     outliers_free(&verdicts->outliers);
     json_decref(verdicts->backends);
     json_decref(verdicts->counts);
+    json_decref(verdicts->deletions);
     mem_free(verdicts);
 }
 
@@ -122,8 +129,35 @@ bool verdicts_endpoint_is_gone(const struct verdicts *verdicts, const char *key)
     const struct pool *pool = pool_named(verdicts->routing, id);
     struct addr addr; /* of a DNS name */
     struct proxy_verdict verdict;
-    return pool == NULL || pool->backend == NULL || addr_parse(address, &addr, NULL) != RC_OK ||
-           !backend_verdict(pool->backend, ENDPOINT_IP(addr), &verdict);
+    if (pool == NULL || pool->backend == NULL || addr_parse(address, &addr, NULL) != RC_OK) {
+        return true;
+    }
+    if (pool->name_count > 0 && json_object_get(verdicts->deletions, pool->name) == NULL) {
+        return false; /* a name may have had this address when the request began */
+    }
+    return !backend_verdict(pool->backend, ENDPOINT_IP(addr), &verdict);
+}
+
+void verdicts_note_deletion(struct verdicts *verdicts, const char *backend)
+{
+    if (json_object_size(verdicts->deletions) < TRACKED_MAX ||
+        json_object_get(verdicts->deletions, backend) != NULL) {
+        (void)json_object_set_new_nocheck(verdicts->deletions, backend, json_integer(0));
+    }
+}
+
+static void age_deletions(const struct verdicts *verdicts)
+{
+    const char *backend;
+    json_t *ticks;
+    void *next;
+    json_object_foreach_safe(verdicts->deletions, next, backend, ticks)
+    {
+        (void)json_integer_set(ticks, json_integer_value(ticks) + 1);
+        if (json_integer_value(ticks) > DELETION_TICKS) {
+            (void)json_object_del(verdicts->deletions, backend);
+        }
+    }
 }
 
 /* The worst verdict of this node on some addresses. False: it does not serve them. */
@@ -340,6 +374,7 @@ void verdicts_note_flow(struct verdicts *verdicts, const struct proxy_flow *flow
 
 void verdicts_tick(struct verdicts *verdicts)
 {
+    age_deletions(verdicts);
     outliers_tick(&verdicts->outliers, examine_backend, verdicts);
     for (void *at = json_object_iter(verdicts->backends); at != NULL;
          at = json_object_iter_next(verdicts->backends, at)) {

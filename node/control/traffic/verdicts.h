@@ -38,7 +38,10 @@ struct outlier verdicts_outlier(const struct verdicts *verdicts, const struct po
 /* As outliers_note_avoided. */
 void verdicts_note_avoided(struct verdicts *verdicts, const struct pool *pool,
                            const struct endpoint_addr *addr);
-/* Whether the key of a flow names an endpoint that its Backend no longer has. */
+/* Call when an endpoint of this Backend is deleted. */
+void verdicts_note_deletion(struct verdicts *verdicts, const char *backend);
+/* Whether the key of a flow names an endpoint that its Backend no longer has. A former address of a
+ * DNS name counts as such only for a minute after a deletion. */
 bool verdicts_endpoint_is_gone(const struct verdicts *verdicts, const char *key);
 /* Whether this node reports a lasting verdict on the endpoint. */
 bool verdicts_is_reported(const struct verdicts *verdicts, const char *id);

@@ -11,6 +11,7 @@ import pytest
 
 from support.api import backend, documents, route, tcp_route
 from support.client import Load
+from support.name_server import NameServer
 from support.ports import free_port
 from support.problems import await_no_problem, await_problem, problems, subject_of
 from support.wait import SLOW, until
@@ -213,6 +214,33 @@ def test_a_failure_of_a_deleted_endpoint_is_no_problem(shared, unique, make_orig
         assert [result.result() for result in results] == [500, 500]
     await_problem(node, "EndpointFailing", f"{unique}-w/{old.address}")
     assert listed(node, unique) == [] and troubled(node, "backends", unique) == []
+
+
+def test_a_failure_at_a_former_address_of_a_name_counts_unless_the_name_is_deleted(shared, unique, make_origin):
+    node, old, port = shared[0], make_origin("old", delay=300, status=lambda _: 500), free_port()
+    spec = {"nameservers": [f"127.0.0.9:{port}"], "resolveInterval": "1s"}
+
+    def await_address(space, name, address):
+        until(lambda: [one["address"] for one in node.api.list("endpoints", f"?namespace={space}")[0]["status"]
+                       .get("addresses", [])] == [f"{address}:{old.port}"], f"{name} has the address {address}")
+
+    with contextlib.closing(NameServer("127.0.0.9", port)) as server, ThreadPoolExecutor() as pool:
+        server.serve("app.test", "127.0.0.1")
+        server.serve("new.test", "127.0.0.2")
+        spaces = moved, replaced = unique, f"{unique}-r"
+        hosts = [deploy(shared, space, f"app.test:{old.port}", backend_spec=spec) for space in spaces]
+        for space in spaces:
+            await_address(space, "app.test", "127.0.0.1")
+        results = [pool.submit(status, node, host) for host in hosts]
+        until(lambda: old.count == 2, "the requests have arrived")
+        server.serve("app.test", "127.0.0.2")
+        deploy(shared, replaced, f"new.test:{old.port}", backend_spec=spec)
+        await_address(moved, "app.test", "127.0.0.2")
+        await_address(replaced, "new.test", "127.0.0.2")
+        old.released.set()
+        assert [result.result() for result in results] == [500, 500]
+        await_problem(node, "EndpointFailing", f"{moved}/app.test:{old.port}")
+        assert listed(node, replaced) == []
 
 
 def test_errors_are_severe_only_if_several_clients_get_them(shared, unique, make_origin):
