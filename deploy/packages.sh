@@ -34,6 +34,7 @@ packages_ci+=(default-jdk-headless libnss3-tools) # keytool, Java and certutil
 packages_ci+=(apache2-bin busybox docker-registry dpkg-dev libapache2-mod-svn mosquitto prometheus skopeo subversion)
 packages_long=(testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
 packages_long+=(postgresql "${packages_portable[@]}" "${packages_rpm[@]}")
+packages_long+=(llvm-22) # llvm-symbolizer, for the reports of fuzz targets
 packages_long+=(libcjose-dev) # to build 0.2
 packages_long+=(binutils-aarch64-linux-gnu qemu-user)
 packages_bench=(haproxy wrk apache2-utils nghttp2-client nginx libnginx-mod-stream python3 python3-cryptography

@@ -22,7 +22,8 @@ endforeach()
 add_library(proto_generated STATIC ${proto_sources})
 target_include_directories(proto_generated SYSTEM PUBLIC ${generated})
 target_link_libraries(proto_generated PUBLIC PkgConfig::libprotobuf-c)
-target_compile_options(proto_generated PRIVATE -w)
+# Descriptors hold the init functions under another type, which Clang's UBSan would report at each call.
+target_compile_options(proto_generated PRIVATE -w $<$<C_COMPILER_ID:Clang>:-fno-sanitize=function>)
 
 skein_unit(proto CONVERSION LINK node_base proto_generated
   PkgConfig::libprotobuf-c PkgConfig::jansson PkgConfig::yaml)
