@@ -29,11 +29,12 @@ def test_the_last_value_still_counts(shared, unique):
 def test_skeind_warns_of_a_repeated_flag(tmp_path):
     for name in "ab":
         (tmp_path / name).write_text("node: {workers: 1}\n")
-    result = run_skeind("--check", "--listen.http", "127.0.0.1:1", "--listen.http=127.0.0.1:2",
+    check = "--check", "--cluster.bind", "127.0.0.1:3"
+    result = run_skeind(*check, "--listen.http", "127.0.0.1:1", "--listen.http=127.0.0.1:2",
                         "--config", str(tmp_path / "a"), "--config", str(tmp_path / "b"))
     assert f"--listen.http: {REPEATED}" in result.stderr and "only the first file is read" in result.stderr
     assert "a list takes commas" in result.stderr
-    single = run_skeind("--check", "--log.level", "info", "--log.level", "warn", "--listen.http", "127.0.0.1:1").stderr
+    single = run_skeind(*check, "--log.level", "info", "--log.level", "warn", "--listen.http", "127.0.0.1:1").stderr
     assert f"--log.level: {REPEATED}" in single and "commas" not in single
 
 
