@@ -39,7 +39,8 @@ struct probe_target {
     bool logged;
     unsigned pause_ticks;
     unsigned silent_ticks;
-    int fds[PROBES_MAX]; /* -1: none */
+    unsigned unconnected_ticks; /* without a handshake, also across changes of the state */
+    int fds[PROBES_MAX];        /* -1: none */
     UT_hash_handle hh;
 };
 
@@ -90,7 +91,7 @@ static bool start_probe(const struct addr *addr, int *fd)
 }
 
 /* Advances one probe. True: the member has closed the connection, or is alive and accepted it. */
-static bool has_response(int *fd, bool is_alive)
+static bool has_response(struct probe_target *target, int *fd)
 {
     struct pollfd events = {.fd = *fd, .events = POLLIN | POLLOUT};
     if (*fd < 0 || poll(&events, 1, 0) != 1) {
@@ -101,7 +102,8 @@ static bool has_response(int *fd, bool is_alive)
         return false;
     }
     (void)shutdown(*fd, SHUT_WR); /* repeating it has no effect */
-    return is_alive || (events.revents & POLLIN) != 0;
+    target->unconnected_ticks = 0;
+    return target->alive || (events.revents & POLLIN) != 0;
 }
 
 static void set_unreachable(struct data_probes *probes, struct probe_target *target, bool value)
@@ -138,7 +140,7 @@ static void advance(struct data_probes *probes, struct probe_target *target)
         return;
     }
     for (size_t i = 0; i < PROBES_MAX; i++) {
-        if (has_response(&target->fds[i], target->alive)) {
+        if (has_response(target, &target->fds[i])) {
             note_response(probes, target);
             return;
         }
@@ -155,8 +157,9 @@ static void advance(struct data_probes *probes, struct probe_target *target)
     size_t slot = target->silent_ticks / PROBE_TICKS % PROBES_MAX;
     if (target->silent_ticks % PROBE_TICKS != 0 || start_probe(&target->addr, &target->fds[slot])) {
         target->silent_ticks++;
+        target->unconnected_ticks++;
     }
-    if (target->alive && has_response(&target->fds[slot], true)) { /* on the same machine */
+    if (target->alive && has_response(target, &target->fds[slot])) { /* on the same machine */
         note_response(probes, target);
     }
 }
@@ -250,6 +253,14 @@ bool data_probes_is_unreachable(const struct data_probes *probes, uint64_t membe
     struct probe_target *target = NULL;
     HASH_FIND(hh, probes->targets, &member, sizeof(member), target);
     return target != NULL && target->unreachable && !target->dead;
+}
+
+bool data_probes_cannot_connect(const struct data_probes *probes, uint64_t member)
+{
+    struct probe_target *target = NULL;
+    HASH_FIND(hh, probes->targets, &member, sizeof(member), target);
+    return target != NULL && !target->dead &&
+           (target->unreachable || target->unconnected_ticks > SILENT_TICKS);
 }
 
 bool data_probes_has_responded(const struct data_probes *probes, uint64_t member)

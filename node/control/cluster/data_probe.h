@@ -38,6 +38,8 @@ void data_probes_update(struct data_probes *probes, const struct owner_candidate
                         size_t count);
 
 bool data_probes_is_unreachable(const struct data_probes *probes, uint64_t member);
+/* The same, but also for a member that was suspected before the two seconds had passed. */
+bool data_probes_cannot_connect(const struct data_probes *probes, uint64_t member);
 /* Whether any probe has succeeded since the member was first listed. */
 bool data_probes_has_responded(const struct data_probes *probes, uint64_t member);
 

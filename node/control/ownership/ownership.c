@@ -315,7 +315,9 @@ static void avoid_unreachable(void *arg)
         bool outbound = data_probes_is_unreachable(ownership->probes, member->id);
         bool inbound = member->is_running &&
                        blocked_ports_has(core, FORWARDING_TCP, member->id, ownership->self);
-        forward_member_reachable(ownership->forward, member->id, !outbound);
+        /* A suspect keeps its open connections, but a new one would only wait for its timeout. */
+        forward_member_reachable(ownership->forward, member->id,
+                                 !data_probes_cannot_connect(ownership->probes, member->id));
         if ((outbound || inbound) && member->data_addr.sa.sa_family != AF_UNSPEC) {
             proxy_abort_silent(ownership->proxy, &member->data_addr, inbound);
         }
