@@ -15,6 +15,7 @@
 enum {
     CHANGES_PER_TURN = 32, /* the same thread sends the heartbeats */
     RETRY_MS = 1000,
+    SUCCESSION_MS = 1000, /* for a former multipath address to be held quietly instead */
 };
 
 static int compare_addresses(const void *left, const void *right)
@@ -122,7 +123,7 @@ static uint64_t due_of(const struct anycast_address *one)
         return one->retry_ms;
     }
     if (one->has_route && !one->holds && !one->keeps_route) {
-        return one->request.key != 0 ? one->linger_until_ms : 0;
+        return one->request.key != 0 ? one->linger_until_ms : one->unlisted_until_ms;
     }
     return UINT64_MAX;
 }
@@ -269,6 +270,9 @@ void anycast_set(struct vip_net *net, const struct anycast_request *requests, si
         const struct anycast_address *before = &all->addresses[i];
         if (before->holds || before->has_route) {
             list[count] = *before;
+            if (before->keeps_route) {
+                list[count].unlisted_until_ms = now_ms + SUCCESSION_MS;
+            }
             list[count].keeps_route = false;
             list[count++].request = (struct anycast_request){.address = before->request.address};
         }

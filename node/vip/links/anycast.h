@@ -33,7 +33,8 @@ struct anycast_view {
 
 /*
  * Replaces the list, which has each address once and at most VIP_HELD_MAX of them. An address that
- * is no longer listed is removed together with its route.
+ * is no longer listed is removed together with its route. The route of a multipath address stays
+ * for another second, because peers may continue to pass packets to this node.
  */
 void anycast_set(struct vip_net *net, const struct anycast_request *requests, size_t count,
                  uint64_t now_ms);

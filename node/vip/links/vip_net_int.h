@@ -90,6 +90,7 @@ struct anycast_address {
     uint64_t route_ms; /* when to add it again, since the guard removes it after a stall */
     uint32_t fence_ms; /* see anycast_extend_fence */
     uint64_t linger_until_ms;
+    uint64_t unlisted_until_ms; /* replaces linger_until_ms once it is no longer listed */
     uint64_t retry_ms;
     char problem[ANYCAST_PROBLEM_MAX];
 };

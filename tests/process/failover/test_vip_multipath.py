@@ -4,6 +4,7 @@ All nodes have strict rp_filter, and half of the open connections use IPv6.
 """
 
 import contextlib
+import itertools
 import signal
 import socket
 import subprocess
@@ -14,7 +15,7 @@ import pytest
 from net import half_broken
 from net.https_client import https_traffic
 from net.multipath import MultipathFleet
-from net.routed import ADDRESSES, FOUR, SIX, arp_settings, local_routes, metric, on_loopback, running
+from net.routed import ADDRESSES, FOUR, SIX, arp_settings, local_routes, metric, on_loopback, running, show
 from net.shared import TUNNEL_PORT
 from net.tier import apply
 from support.cluster import BIN
@@ -61,6 +62,27 @@ def no_withdrawal(fleet):
     for monitor in monitors:
         monitor.terminate()
         assert "Deleted" not in monitor.communicate()[0]
+
+
+@contextlib.contextmanager
+def always_local(fleet):
+    """Each node's kernel has a local route for each address throughout. Without one, it drops passed packets."""
+    def routes(node, address):
+        return len(show(node.ns, "-6" if ":" in address else "-4", "route", "show", "table", "local", address))
+
+    command = ["ip", "-o", "monitor", "route"]
+    monitors = {node: fleet.spawn(node.ns, command, stdout=subprocess.PIPE, text=True) for node in fleet.nodes}
+    for node, monitor in monitors.items():
+        until(lambda: f" {monitor.pid} " in fleet.run(node.ns, ["cat", "/proc/net/netlink"]), "the monitor listens")
+    counts = {(node, address): routes(node, address) for node in fleet.nodes for address in (FOUR, SIX)}
+    yield
+    for node, monitor in monitors.items():
+        monitor.terminate()
+        changes = monitor.communicate()[0]
+        for address in (FOUR, SIX):
+            steps = [-1 if line.startswith("Deleted") else 1 for line in changes.splitlines()
+                     if f"local {address} " in line]
+            assert steps and min(itertools.accumulate(steps, initial=counts[node, address])) > 0, changes
 
 
 def keeps_serving(fleet, seconds):
@@ -275,7 +297,7 @@ def test_only_selected_nodes_announce():
 
 @pytest.mark.scale
 def test_multipath_is_turned_off_and_on_under_load():
-    with tier(3, None) as (fleet, holder, *_), traffic(fleet):
+    with tier(3, None) as (fleet, holder, *_), traffic(fleet), always_local(fleet):
         fleet.route_to([holder])
         fleet.set_mode("Shared", detectionTime="3s", multipath=False)
         until(lambda: not any(map(local_routes, fleet.nodes)), "the local routes are gone")
