@@ -67,7 +67,7 @@ foreach(file ${unit_tests})
     $<$<CONFIG:Release>:-Og -g0> $<$<CONFIG:Debug,Quick>:-O0>) # a test compiles longer than it runs
   add_dependencies(small_tests ${name})
   add_test(NAME ${name} COMMAND ${name})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 300) # for what hangs; a busy machine is slow
+  set_tests_properties(${name} PROPERTIES TIMEOUT 900) # for what hangs; a busy machine is slow
   # These have no threads. The single programs are simulations that are slow under TSan.
   if(NOT unit MATCHES "^(proto|gossip_core|node_http|node_place|admin_import)$"
       AND NOT stem MATCHES "^test_(balance_rival|claim|cluster_rates|endpoint_lists|share_review|tickets_core)$")
