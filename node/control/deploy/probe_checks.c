@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/tenant.h"
 #include "node/control/routing/routing_check_specs.h"
+#include "proto/route_access.h"
 #include "proto/validate/route_tls.h"
 
 #include <stdio.h>
@@ -58,22 +59,57 @@ struct route_choice {
     const struct pool *pool;
     const char *only; /* the id of the one acceptable Route, or NULL */
     const struct route *route;
+    bool hides_path; /* the request takes only the Route's host */
 };
+
+static bool forwards_to(const struct route *route, const struct pool *pool)
+{
+    for (size_t i = 0; i < route->target_count && route->admitted && !route->refused; i++) {
+        if (route->pools[i] == pool) {
+            return true;
+        }
+    }
+    return false;
+}
 
 /* The first id wins, so that all nodes send the same request. */
 static bool prefer_route(void *arg, const struct route *route)
 {
     struct route_choice *choice = arg;
-    if (choice->only != NULL && strcmp(route->id, choice->only) != 0) {
-        return true;
-    }
-    for (size_t i = 0; i < route->target_count && route->admitted && !route->refused; i++) {
-        if (route->pools[i] == choice->pool &&
-            (choice->route == NULL || strcmp(route->id, choice->route->id) < 0)) {
-            choice->route = route;
-        }
+    if ((choice->only == NULL || strcmp(route->id, choice->only) == 0) &&
+        forwards_to(route, choice->pool) &&
+        (choice->route == NULL || strcmp(route->id, choice->route->id) < 0)) {
+        choice->route = route;
     }
     return true;
+}
+
+/* Returns SIZE_MAX unless an ordinary client could send a GET for the Route's path itself. */
+static size_t public_path_length(const struct route *route)
+{
+    const unsigned ignored = RESTRICTS_OPTIONAL_CERTIFICATE | RESTRICTS_DENY | RESTRICTS_RATE |
+                             RESTRICTS_WAF | RESTRICTS_DETECTING_WAF;
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
+    if (route->has_client_auth || spec->match != NULL || spec->n_listeners != 0 ||
+        route_restrictions(&spec->base, NULL, ignored) != 0) {
+        return SIZE_MAX;
+    }
+    return spec->path != NULL ? strlen(spec->path) : 1;
+}
+
+/* Clients decide which Route fails, so they must not thereby decide which path is requested. */
+static void prefer_shortest_public_path(struct route_choice *choice)
+{
+    size_t shortest = SIZE_MAX;
+    for (const struct route *at = choice->route->host->routes; at != NULL; at = at->next) {
+        size_t length = forwards_to(at, choice->pool) ? public_path_length(at) : SIZE_MAX;
+        if (length != SIZE_MAX &&
+            (length != shortest ? length < shortest : strcmp(at->id, choice->route->id) < 0)) {
+            shortest = length;
+            choice->route = at;
+        }
+    }
+    choice->hides_path = shortest == SIZE_MAX;
 }
 
 static bool carries_http(const struct pool *pool, const struct route *route)
@@ -128,8 +164,8 @@ static void follow_route(const struct pool *pool, const struct route *route,
 }
 
 /* Without a path of its own, the request may well get 401 or 404 from a working application. */
-static int add_request(struct probe_checks *checks, const struct pool *pool,
-                       const struct route *route, char *path, struct err_info *err)
+static int add_request(struct probe_checks *checks, const struct route_choice *choice, char *path,
+                       struct err_info *err)
 {
     char *statuses[] = {unconst(path != NULL ? "200-399" : "200-499")};
     Skein__HealthCheck check = SKEIN__HEALTH_CHECK__INIT;
@@ -138,15 +174,15 @@ static int add_request(struct probe_checks *checks, const struct pool *pool,
     check.path = unconst("/");
     check.statuses = statuses;
     check.n_statuses = ARRAY_LEN(statuses);
-    if (route != NULL) {
-        follow_route(pool, route, &check);
+    if (choice->route != NULL) {
+        follow_route(choice->pool, choice->route, &check);
     }
-    if (path != NULL) {
-        check.path = path;
+    if (path != NULL || choice->hides_path) {
+        check.path = path != NULL ? path : unconst("/");
     }
     char *text = mem_printf("GET %s%.100s (status %s)", check.host != NULL ? check.host : "",
                             check.path, statuses[0]);
-    int rc = add_check(checks, pool, &check, true, text, err);
+    int rc = add_check(checks, choice->pool, &check, true, text, err);
     checks->has_request = rc == RC_OK;
     mem_free(text);
     return rc;
@@ -185,10 +221,13 @@ int probe_checks_init(struct probe_checks *checks, const struct pool *pool, cons
     if (route != NULL && choice.route == NULL) {
         return err_set(err, RC_INVALID, "the Backend is no target of Route %s", route);
     }
+    if (route != NULL) {
+        prefer_shortest_public_path(&choice);
+    }
     bool only_connects =
         !is_configured || (check.type == SKEIN__HEALTH_CHECK__TYPE__Tcp && check.n_steps == 0);
     if (request->path != NULL || (only_connects && carries_http(pool, choice.route))) {
-        return add_request(checks, pool, choice.route, request->path, err);
+        return add_request(checks, &choice, request->path, err);
     }
     if (is_configured) {
         return RC_OK;

@@ -488,7 +488,8 @@ static void on_request(void *ctx, struct rpc_reply reply, const void *body, size
 /* ---- the node's own probes ---- */
 
 /* Returns how many indexes it has chosen: that of the address, and those of the next endpoints that
- * take requests. The address has served clients, so dead endpoints alone cannot fail the probe. */
+ * take requests. The address has served clients, so dead endpoints alone cannot fail the probe.
+ * If it is a former address of a DNS name, the first endpoints stand in for it. */
 static size_t choose_endpoints(const struct pool_expansion *expansion, const char *address,
                                size_t chosen[OWN_ADDRESSES_MAX])
 {
@@ -498,11 +499,10 @@ static size_t choose_endpoints(const struct pool_expansion *expansion, const cha
            strcmp(endpoint_addr_format(&expansion->endpoints[first].addr, text), address) != 0) {
         first++;
     }
-    if (first == expansion->count) {
-        return 0;
+    if (first < expansion->count) {
+        chosen[count++] = first;
     }
-    chosen[count++] = first;
-    for (size_t i = 1; i < expansion->count && count < OWN_ADDRESSES_MAX; i++) {
+    for (size_t i = count; i < expansion->count && count < OWN_ADDRESSES_MAX; i++) {
         size_t at = (first + i) % expansion->count;
         const struct proxy_endpoint *endpoint = &expansion->endpoints[at];
         if (endpoint->weight > 0 && !endpoint->draining && !endpoint->backup) {

@@ -1,6 +1,8 @@
 """When all requests of a Route fail and its clients are few, the node's own request decides about the alert."""
 
+import contextlib
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -9,6 +11,8 @@ from support.alerts import Receiver, await_incident, incidents, set_alerts
 from support.api import apply, backend, route
 from support.client import Load
 from support.cluster import Cluster
+from support.name_server import NameServer
+from support.ports import free_port
 from support.problems import await_problem, problems, subject_of
 from support.wait import until
 
@@ -77,18 +81,58 @@ def test_one_client_cannot_page_and_without_a_webhook_nothing_is_sent(cluster, r
     assert not incidents(node, subject) and not receiver.got("chat")
 
 
-def test_a_client_causes_no_request_for_a_route_that_refuses_it(cluster, receiver, unique, make_origin):
-    origin = make_origin("app", status=lambda path: 500 if path == "/shop/bug" else 200)
-    host = f"{unique}.test"
-    apply(cluster, backend("app", origin.address, namespace=unique),
-          route("cron", host, "app", namespace=unique, path="/tasks/run", allowFrom=["192.0.2.1"]),
-          route("shop", host, "app", namespace=unique, path="/shop"))
+def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested(cluster, receiver, unique,
+                                                                                 make_origin):
+    """Each case has the Routes of one Backend, the path that fails, and the path that the node requests."""
+    closed, local = {"allowFrom": ["192.0.2.1"]}, {"allowFrom": ["127.0.0.0/8"]}
+    cases = {
+        "refused": ({"/job": closed, "/shop": {}}, "/shop/bug", "/shop"),
+        "quiet": ({"/hook": {}, "/ui": {}}, "/hook", "/ui"),
+        "admitted": ({"/job": local}, "/job", "/"),
+        "rewritten": ({"/": {**local, "rewrite": {"replacePath": "/job"}}}, "/", "/"),
+        "method": ({"/job": {"match": {"methods": ["POST"]}}}, "/job", "/"),
+        "inherited": ({"/job": {}}, "/job", "/"),
+    }
+    origins = {name: make_origin(name, status=lambda path: 200 if path in ("/", "/shop", "/ui") else 500)
+               for name in cases}
+    apply(cluster, {"kind": "Policy", "metadata": {"name": "local", "namespace": f"{unique}-inherited"},
+                    "spec": {"hosts": [f"{unique}-inherited.test"], "route": local}})
+    for name, (routes, _, _) in cases.items():
+        space = f"{unique}-{name}"
+        apply(cluster, backend("app", origins[name].address, namespace=space),
+              *(route(f"r{i}", f"{space}.test", "app", namespace=space, path=path, **spec)
+                for i, (path, spec) in enumerate(routes.items())))
 
     def fail():
-        assert client.request(cluster[0].http_port, "GET", "/shop/bug", headers={"Host": host}).status == 500
-        return probes(origin)
+        for name, (_, path, _) in cases.items():
+            headers = {"Host": f"{unique}-{name}.test"}
+            assert client.request(cluster[0].http_port, "POST", path, headers=headers).status == 500
+        return all(map(probes, origins.values()))
 
-    assert set(until(fail, "the node sends its own request", 60, pause=0.25)) == {("GET", "/shop")}
+    until(fail, "the node sends its own requests", 60, pause=0.25)
+    assert {name: set(probes(origin)) for name, origin in origins.items()} == \
+        {name: {("GET", path)} for name, (_, _, path) in cases.items()}
+
+
+def test_the_current_address_of_a_name_stands_in_for_a_former_one(cluster, receiver, unique, make_origin):
+    node, old, port = cluster[0], make_origin("old", delay=300, status=lambda _: 500), free_port()
+    with contextlib.closing(NameServer("127.0.0.9", port)) as server, ThreadPoolExecutor() as pool:
+        def move_to(address):
+            server.serve("app.test", address)
+            until(lambda: [one["address"] for one in node.api.list("endpoints", f"?namespace={unique}")[0]["status"]
+                           .get("addresses", [])] == [f"{address}:{old.port}"], f"the name has the address {address}")
+
+        apply(cluster, route("web", f"{unique}.test", "app", namespace=unique),
+              backend("app", f"app.test:{old.port}", namespace=unique, nameservers=[f"127.0.0.9:{port}"],
+                      resolveInterval="1s"))
+        move_to("127.0.0.1")
+        result = pool.submit(client.request, node.http_port, "GET", "/", headers={"Host": f"{unique}.test"})
+        until(lambda: old.count == 1, "the request has arrived")
+        move_to("127.0.0.2")  # nothing listens there
+        old.released.set()
+        assert result.result().status == 500
+        until(lambda: any("own request fails too" in one["message"] for one in problems(node)
+                          if subject_of(one).startswith(unique)), "the outage is confirmed", 60, pause=0.25)
 
 
 def test_an_outage_with_one_client_is_sent_and_resolved(cluster, receiver, unique, make_origin):
