@@ -12,6 +12,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 enum { CONNECT_TIMEOUT_MS = 3000 };
 
@@ -84,14 +85,39 @@ static bool prefer_route(void *arg, const struct route *route)
     return true;
 }
 
-/* Returns SIZE_MAX unless an ordinary client could send a GET for the Route's path itself. */
-static size_t public_path_length(const struct route *route)
+static bool lists(char *const *names, size_t count, const char *name)
 {
-    const unsigned ignored = RESTRICTS_OPTIONAL_CERTIFICATE | RESTRICTS_DENY | RESTRICTS_RATE |
-                             RESTRICTS_WAF | RESTRICTS_DETECTING_WAF;
+    for (size_t i = 0; i < count; i++) {
+        if (strcasecmp(names[i], name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether an ordinary client could send a GET for the Route's path itself. */
+static bool is_public(const Skein__RouteSpec *spec, const Skein__SettingsSpec *settings)
+{
+    const unsigned ignored = RESTRICTS_OPTIONAL_CERTIFICATE | RESTRICTS_DENY | RESTRICTS_METHODS |
+                             RESTRICTS_RATE | RESTRICTS_WAF | RESTRICTS_DETECTING_WAF;
+    return spec->match == NULL && route_restrictions(&spec->base, settings, ignored) == 0 &&
+           !lists(spec->deny_methods, spec->n_deny_methods, "GET") &&
+           (spec->n_listeners == 0 || lists(spec->listeners, spec->n_listeners, "http") ||
+            lists(spec->listeners, spec->n_listeners, "https"));
+}
+
+/* Returns SIZE_MAX if the Route is not public, or the Backend is only a standby of it. */
+static size_t public_path_length(const struct route *route, const struct route_choice *choice)
+{
+    if (!forwards_to(route, choice->pool)) {
+        return SIZE_MAX;
+    }
     const Skein__RouteSpec *spec = route_spec(route_object(route));
-    if (route->has_client_auth || spec->match != NULL || spec->n_listeners != 0 ||
-        route_restrictions(&spec->base, NULL, ignored) != 0) {
+    bool is_used = strcmp(route->id, choice->only) == 0;
+    for (size_t i = 0; i < MIN(spec->n_to, (size_t)route->target_count); i++) {
+        is_used |= route->pools[i] == choice->pool && target_has_weight(spec->to[i]);
+    }
+    if (!is_used || !is_public(spec, settings_spec_of(choice->pool->routing))) {
         return SIZE_MAX;
     }
     return spec->path != NULL ? strlen(spec->path) : 1;
@@ -102,7 +128,7 @@ static void prefer_shortest_public_path(struct route_choice *choice)
 {
     size_t shortest = SIZE_MAX;
     for (const struct route *at = choice->route->host->routes; at != NULL; at = at->next) {
-        size_t length = forwards_to(at, choice->pool) ? public_path_length(at) : SIZE_MAX;
+        size_t length = public_path_length(at, choice);
         if (length != SIZE_MAX &&
             (length != shortest ? length < shortest : strcmp(at->id, choice->route->id) < 0)) {
             shortest = length;

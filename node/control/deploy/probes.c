@@ -488,8 +488,8 @@ static void on_request(void *ctx, struct rpc_reply reply, const void *body, size
 /* ---- the node's own probes ---- */
 
 /* Returns how many indexes it has chosen: that of the address, and those of the next endpoints that
- * take requests. The address has served clients, so dead endpoints alone cannot fail the probe.
- * If it is a former address of a DNS name, the first endpoints stand in for it. */
+ * take requests. The address has served clients, so dead endpoints alone cannot fail the probe,
+ * unless it is a former address of a DNS name. The first endpoints then stand in for it. */
 static size_t choose_endpoints(const struct pool_expansion *expansion, const char *address,
                                size_t chosen[OWN_ADDRESSES_MAX])
 {

@@ -91,6 +91,9 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
         "admitted": ({"/job": local}, "/job", "/"),
         "rewritten": ({"/": {**local, "rewrite": {"replacePath": "/job"}}}, "/", "/"),
         "method": ({"/job": {"match": {"methods": ["POST"]}}}, "/job", "/"),
+        "no-get": ({"/job": {"denyMethods": ["get"]}}, "/job", "/"),
+        "no-trace": ({"/ui": {"denyMethods": ["TRACE"], "listeners": ["http"]}}, "/ui/bug", "/ui"),
+        "standby": ({"/": {"to": [{"backend": "old"}, {"backend": "app", "weight": 0}]}, "/ui": {}}, "/ui/bug", "/ui"),
         "inherited": ({"/job": {}}, "/job", "/"),
     }
     origins = {name: make_origin(name, status=lambda path: 200 if path in ("/", "/shop", "/ui") else 500)
