@@ -37,11 +37,16 @@ class Link:
         self._relay, self._far_namespace = relay, far_namespace
         self.sysctl = sysctl  # sysctl(name, value), for the side on which the calling thread is
 
-    def configure(self, round_trip_ms=0, rate_bits=0, loss=0.0, queue_bytes=None, seed=1):
-        """Replaces all properties, for both directions. The default queue holds one round trip, or 32 kB."""
+    def configure(self, round_trip_ms=0, rate_bits=0, loss=0.0, queue_bytes=None, seed=1, loss_from_far=None):
+        """Replaces all properties, for both directions. The default queue holds one round trip, or 32 kB.
+
+        `loss_from_far` replaces `loss` for the packets that the far side sends.
+        """
         if queue_bytes is None:
             queue_bytes = max(32_000, rate_bits * round_trip_ms // 8000)
-        numbers = (round_trip_ms * 500, rate_bits, queue_bytes, loss * 1e6, seed)
+        if loss_from_far is None:
+            loss_from_far = loss
+        numbers = (round_trip_ms * 500, rate_bits, queue_bytes, loss * 1e6, loss_from_far * 1e6, seed)
         print(*(int(number) for number in numbers), file=self._relay.stdin, flush=True)
         assert self._relay.stdout.readline() == "ok\n", "link_relay has ended"
 

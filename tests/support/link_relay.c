@@ -5,7 +5,7 @@
  *
  * Each line on standard input configures both directions, and is confirmed with a line:
  *
- *   DELAY_US BITS_PER_SECOND QUEUE_BYTES LOSS_PPM SEED
+ *   DELAY_US BITS_PER_SECOND QUEUE_BYTES OUTWARD_LOSS_PPM INWARD_LOSS_PPM SEED
  *
  * A packet waits in a tail-drop queue for its share of the rate, and then for the delay. A rate of
  * 0 means no limit. The relay ends when its standard input does.
@@ -32,13 +32,14 @@ struct link_packet {
 
 struct link_direction {
     int from, to;
+    long long loss_ppm;
     struct link_packet *first, *last;
     size_t in_flight;
     int64_t idle_ns; /* when the last queued packet has been sent at the link's rate */
 };
 
 static struct {
-    long long delay_us, rate, queue_bytes, loss_ppm;
+    long long delay_us, rate, queue_bytes;
     unsigned seed;
 } shape;
 
@@ -59,7 +60,7 @@ static void enqueue(struct link_direction *way, const char *bytes, size_t size, 
     int64_t start = way->idle_ns > now ? way->idle_ns : now;
     bool is_full = shape.rate != 0 && start - now > sending_ns(shape.queue_bytes);
     if (is_full || way->in_flight > IN_FLIGHT_MAX ||
-        rand_r(&shape.seed) % 1000000 < shape.loss_ppm) {
+        rand_r(&shape.seed) % 1000000 < way->loss_ppm) {
         return;
     }
     struct link_packet *packet = malloc(sizeof(*packet) + size);
@@ -107,7 +108,7 @@ static int64_t deliver(struct link_direction *way)
     return way->first == NULL ? NS_PER_S : way->first->due_ns - now;
 }
 
-static bool configure(void)
+static bool configure(struct link_direction ways[2])
 {
     char line[128];
     if (fgets(line, sizeof(line), stdin) == NULL) {
@@ -117,7 +118,8 @@ static bool configure(void)
     shape.delay_us = strtoll(next, &next, 10);
     shape.rate = strtoll(next, &next, 10);
     shape.queue_bytes = strtoll(next, &next, 10);
-    shape.loss_ppm = strtoll(next, &next, 10);
+    ways[0].loss_ppm = strtoll(next, &next, 10);
+    ways[1].loss_ppm = strtoll(next, &next, 10);
     shape.seed = (unsigned)strtoul(next, &next, 10);
     return *next == '\n' && puts("ok") >= 0 && fflush(stdout) == 0;
 }
@@ -141,7 +143,7 @@ int main(int argc, char **argv)
         struct pollfd files[] = {{near, POLLIN, 0}, {far, POLLIN, 0}, {STDIN_FILENO, POLLIN, 0}};
         struct timespec timeout = {wait / NS_PER_S, wait % NS_PER_S};
         ppoll(files, 3, &timeout, NULL);
-        if (files[2].revents != 0 && !configure()) {
+        if (files[2].revents != 0 && !configure(ways)) {
             return 0;
         }
         for (int i = 0; i < 2; i++) {

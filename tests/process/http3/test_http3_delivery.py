@@ -50,7 +50,8 @@ def test_downloads_of_gtlsclient_survive(make_slow, tmp_path, event):
     assert all(client.poll() is None for client in clients.values())
     # The queue must hold the backlog of the slow phase. A shorter one drops whole flights, and a stopping non-owner
     # takes the three seconds of silence that can follow for the end of the transfer.
-    site.link.configure(round_trip_ms=100, rate_bits=2_000_000, loss=0.01, queue_bytes=400_000)
+    # The client answers its last data only with one CONNECTION_CLOSE. If that is lost, the node rightly reports a cut.
+    site.link.configure(round_trip_ms=100, rate_bits=2_000_000, loss=0.01, loss_from_far=0, queue_bytes=400_000)
     for name, client in clients.items():
         assert client.wait(15 * SLOW) == 0 and (tmp_path / name).read_bytes() == content(4 * SIZE)
     assert all(process.exits(30) for process in old) and site.connections_cut() == [0, 0]
