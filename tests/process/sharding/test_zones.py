@@ -226,7 +226,7 @@ def test_spreading_starts_when_the_last_old_node_has_left(make_cluster, origins)
         ports = [other.http_port for other in cluster if other is not node]
         with contextlib.ExitStack() as stack:
             loads = [stack.enter_context(client.Load(ports, host, clients=3, pause=0.01)) for host in moving[:4]]
-            node.end()
+            node.stop()
             node.program = SKEIND
             start(cluster, node)
             cluster.wait_ready()
