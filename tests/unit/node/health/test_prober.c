@@ -3,6 +3,7 @@
  * something takes: tests wait for events, and time limits are either unreachable or certain.
  */
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "node/health/look.h"
 #include "node/health/prober.h"
 #include "node/net/listener.h"
@@ -457,10 +458,15 @@ static void test_seeded_and_failing(void **state)
     struct prober_view view;
     world->origin.answer = "HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n";
     watch(world, spec_new(CHECK_HTTP, 10, NEVER_MS));
+    uint64_t before_ms = time_mono_ms(); /* the floor counts from the start of the first probe */
     prober_seed(world->prober, world->subject.target, CHECK_UP, 0, 20);
+    run_until(world, has_voted);
+    prober_view(world->subject.target, &view);
+    uint64_t first_ms = view.observed_ms;
     run_until(world, is_down); /* the second look, as `fall` has it */
     prober_view(world->subject.target, &view);
-    assert_true(view.failing_ms > 0 && view.observed_ms - view.failing_ms >= 15);
+    assert_true(first_ms >= before_ms && view.failing_ms == first_ms);
+    assert_true(view.observed_ms >= before_ms + 20);
 }
 
 int main(void)
