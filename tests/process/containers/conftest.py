@@ -46,6 +46,11 @@ class Fleet:
     def objects(self, kind):
         return {item["metadata"]["name"]: item for item in self.node.api.list(kind, f"?namespace={self.namespace}")}
 
+    def delete_objects(self):
+        for kind in ("routes", "tcproutes", "udproutes", "endpoints", "backends"):
+            for name in self.objects(kind):
+                self.node.api.delete(kind, name, self.namespace, expect=(200, 204, 404), ack="1")
+
     def await_status(self, status, path="/", host=None, **options):
         def check():
             answer = self.node.get(host or self.host, path, **options)
@@ -62,4 +67,7 @@ def make_fleet(tmp_path, make_cluster):
 
 @pytest.fixture
 def fleet(make_fleet, shared):
-    return make_fleet(shared)
+    """The objects go after the agents have stopped. Their problems would leave no room for later tests' notices."""
+    made = make_fleet(shared)
+    made.stack.callback(made.delete_objects)
+    return made
