@@ -81,6 +81,9 @@ foreach(name explain placement routing routing_tcp routing_tls)
 endforeach()
 # This one holds the DNS thread in a query until the stop waits for it.
 target_link_options(node_control_test_dns_server PRIVATE -Wl,--wrap=dns_respond,--wrap=pthread_join)
+# These test child processes; see support/counted_exit.h.
+target_link_options(node_confine_test_file_needs PRIVATE -Wl,--wrap=_exit)
+target_link_options(node_keeper_test_spawner PRIVATE -Wl,--wrap=_exit,--wrap=keeper_serve)
 
 foreach(part sim fuzz process bench net)
   add_subdirectory(${part})
