@@ -1,6 +1,6 @@
 """A pytest plugin that expects the tests of differences.txt to fail.
 
-An entry whose test passes fails the run, unless the fault lies in the test.
+An entry whose test passes fails the run, unless the fault lies in the test or the entry says that it depends on timing.
 """
 
 from pathlib import Path
@@ -23,5 +23,5 @@ def pytest_collection_modifyitems(items):
     for name, reason in read_differences().items():
         if name not in tests or not reason:
             raise pytest.UsageError(f"differences.txt: {name} is no test of the release, or has no reason")
-        tests[name].add_marker(pytest.mark.xfail(reason=reason, strict=not reason.startswith("Faulty test:"),
-                                                 raises=FAILURES))
+        may_pass = reason.startswith("Faulty test:") or reason.endswith("It fails only in some runs.")
+        tests[name].add_marker(pytest.mark.xfail(reason=reason, strict=not may_pass, raises=FAILURES))
