@@ -45,12 +45,19 @@ class Run:
         self._logs.mkdir(parents=True, exist_ok=True)
         self._built, self._rows = {}, []
         self.skipped = collections.Counter()
+        self._deferred = None  # the signals that arrive while a command starts
         # A node that upgrades in place loses its parent. As its new parent, this process counts its CPU time.
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         for number in (signal.SIGINT, signal.SIGTERM):
-            signal.signal(number, signal.default_int_handler)
+            signal.signal(number, self._interrupt)
         if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as under nohup
-            signal.signal(signal.SIGHUP, signal.default_int_handler)
+            signal.signal(signal.SIGHUP, self._interrupt)
+
+    def _interrupt(self, number, _):
+        """An exception inside Popen would leave a command that nobody can stop."""
+        if self._deferred is None:
+            raise KeyboardInterrupt
+        self._deferred.append(number)
 
     def step(self, name, command, env=None, prelude=True):
         """Runs one command, and returns whether it succeeded."""
@@ -58,10 +65,14 @@ class Run:
         log, started, cpu = self._logs / f"{name}.log", time.monotonic(), _cpu_seconds()
         script = self._prelude if prelude else ""
         script += f'\n{{ {command}; }} 2>&1 | tee -i "$1"; exit "${{PIPESTATUS[0]}}"'
+        deferred = self._deferred = []
         process = subprocess.Popen(["bash", "-c", script, name, log], cwd=self._top, stdin=subprocess.DEVNULL,
                                    env={**os.environ, **(env or {})}, process_group=0)
         outcome = "INTERRUPTED"
         try:
+            self._deferred = None
+            if deferred:
+                raise KeyboardInterrupt
             while (ended := os.wait())[0] != process.pid:
                 pass
             process.returncode = os.waitstatus_to_exitcode(ended[1])
