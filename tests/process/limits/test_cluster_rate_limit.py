@@ -15,9 +15,15 @@ DAILY = {"requests": 3, "window": "1d", "scope": "Cluster"}
 
 @pytest.fixture(scope="module")
 def nodes(module_site):
-    """All nodes own the routes without the label `pinned`."""
+    """All nodes own the routes without the label `pinned`.
+
+    A node updates its list of peers with each periodic report. An early report before that would miss a member that
+    has just joined, which gets a snapshot instead. The limit `roomy` is too large to cause early reports.
+    """
     cluster = module_site(size=3, workers=2)
-    apply(cluster, shard("all", routeSelector="!pinned"))
+    apply(cluster, shard("all", routeSelector="!pinned"), limited("roomy", {**DAILY, "requests": 100}))
+    for node in cluster:
+        assert reported(cluster, node.get, "roomy.test").status == 200
     return cluster
 
 
