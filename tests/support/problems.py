@@ -2,6 +2,8 @@
 
 from support.wait import until
 
+INCIDENTS_MAX = 1000  # reference/incidents.md
+
 
 def subject_of(problem):
     subject = problem["subject"]
@@ -54,8 +56,13 @@ def await_only(node, *expected, timeout=60):
     until(is_exact, f"{node.name} lists only {expected}", timeout)
 
 
+def all_incidents(node):
+    """Without a limit, the API lists only the latest 100."""
+    return _items(node, f"incidents?limit={INCIDENTS_MAX}")
+
+
 def assert_no_incident(node, *excused, in_namespaces=True):
     """No incident has ever opened, except for these pairs of code and subject."""
-    opened = [item for item in _items(node, "incidents") if (item["code"], subject_of(item)) not in excused
+    opened = [item for item in all_incidents(node) if (item["code"], subject_of(item)) not in excused
               and (in_namespaces or "namespace" not in item["subject"])]
     assert not opened, opened
