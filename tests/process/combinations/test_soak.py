@@ -17,6 +17,7 @@ import pytest
 
 from process.combinations.feature_traffic import HOSTS, add_routes, requests_in_flight, run_changes, run_moves
 from process.combinations.soak_clients import PROTECTED, IntruderVisit, SoakVisit, run_visits
+from process.combinations.soak_history import fill_incidents
 from process.combinations.soak_site import SoakSite
 from support.feature_site import TCP_CLIENTS
 from support.link import slow_link
@@ -186,13 +187,13 @@ def check_heaps(site, heaps):
             site.journal.fail("growth", node, f"heap after each rest: {[rest[node] for rest in heaps]}")
 
 
-def check_silence(site):
+def check_silence(site, earlier):
     """Only a node that was killed, and the endpoints that are faulty on purpose, may have opened an incident."""
     victims = [fault.node for fault in site.journal.faults if fault.kind == "kill"]
     killed = {("NodeDown", name) for name in victims} | {("NodeKilled", name) for name in victims
                                                          if victims.count(name) >= 3}
     with recorded(site, "incident"):
-        assert_no_incident(site.owner, *killed, ("EndpointUnreachable", f"default/{site.address('dead')}"),
+        assert_no_incident(site.owner, *earlier, *killed, ("EndpointUnreachable", f"default/{site.address('dead')}"),
                            *(incident for feature in site.features for incident in feature.incidents))
 
 
@@ -262,21 +263,22 @@ def run_traffic(site, link, rng, samples, seconds):
 def test_five_nodes_under_traffic_and_faults(link, make_site, show):
     site, rng = make_site(SoakSite, size=NODES, workers=WORKERS), random.Random(SEED)
     journal, samples, heaps = site.journal, collections.defaultdict(list), []
+    parts = PARTS if SECONDS >= GROWTH_FROM_S and applies(site, "memory") else 1
+    earlier = fill_incidents(site) if parts > 1 else ()
     add_routes(site, rng)
     idle = {node: site.usage(node) for node in site}
     site.ack = None  # a write must not wait for a killed node
     journal.counts.clear()
 
-    parts = PARTS if SECONDS >= GROWTH_FROM_S and applies(site, "memory") else 1
     for _ in range(parts):
         run_traffic(site, link, rng, samples, SECONDS / parts)
         check_rest(site, idle)
+        check_silence(site, earlier)  # before later incidents evict these
         if applies(site, "memory"):
             heaps.append(measure_heaps(site))
             show(f"heap after {journal.now():.0f} s and a rest: {heaps[-1]}")
     if parts > 1:
         check_heaps(site, heaps)
-    check_silence(site)
     check_exits(site)
     check_growth(site, samples, show)
     check_counts(site, journal.evaluate()[0])
