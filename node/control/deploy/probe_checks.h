@@ -22,8 +22,7 @@ struct probe_checks {
     char text[PROBE_CHECKS_TEXT_MAX]; /* for people */
 };
 
-/* The GET follows the Backend's first Route. With the id `route`, it has that Route's host instead,
- * and the shortest of the Backend's public paths on that host, or else "/".
+/* `route` is NULL, or the id of the Route whose outage the GET should confirm; see probe_target.h.
  * RC_INVALID: the Backend cannot be probed in this way. Always call probe_checks_deinit. */
 MUST_CHECK int probe_checks_init(struct probe_checks *checks, const struct pool *pool,
                                  const char *route, const Skein__Deploy__ProbeRequest *request,

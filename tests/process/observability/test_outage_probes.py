@@ -21,10 +21,13 @@ ROUND_S = 10
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    """The first node owns all routes, and the second forwards to it."""
+    """The first node owns all routes without the label `internal`, and the second forwards to it."""
     made = Cluster(tmp_path_factory.mktemp("outages"), 2, workers=1).start()
     apply(made, {"kind": "Node", "metadata": {"name": made[0].name}, "spec": {"labels": {"edge": "yes"}}},
-          {"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": "edge"}})
+          {"kind": "Shard", "metadata": {"name": "all"},
+           "spec": {"nodeSelector": "edge", "routeSelector": "!internal"}},
+          {"kind": "Shard", "metadata": {"name": "internal"},
+           "spec": {"nodeSelector": "!edge", "routeSelector": "internal", "mode": "Refuse"}})
     until(lambda: all(node.api.metric("skein_owner_members") == 2 for node in made), "the nodes agree", 30)
     yield made
     made.stop()
@@ -83,7 +86,10 @@ def test_one_client_cannot_page_and_without_a_webhook_nothing_is_sent(cluster, r
 
 def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested(cluster, receiver, unique,
                                                                                  make_origin):
-    """Each case has the Routes of one Backend, the path that fails, and the path that the node requests."""
+    """Each case has the Routes of one Backend, the path that fails, and the path that the node requests.
+
+    A final space tells two Routes with one path apart.
+    """
     closed, local = {"allowFrom": ["192.0.2.1"]}, {"allowFrom": ["127.0.0.0/8"]}
     cases = {
         "refused": ({"/job": closed, "/shop": {}}, "/shop/bug", "/shop"),
@@ -95,6 +101,18 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
         "no-trace": ({"/ui": {"denyMethods": ["TRACE"], "listeners": ["http"]}}, "/ui/bug", "/ui"),
         "standby": ({"/": {"to": [{"backend": "old"}, {"backend": "app", "weight": 0}]}, "/ui": {}}, "/ui/bug", "/ui"),
         "inherited": ({"/job": {}}, "/job", "/"),
+        "isolated": ({"/job": {}, "/shop": {}}, "/shop/bug", "/shop"),
+        "exact": ({"/job": {}, "/job ": {**closed, "pathType": "Exact"}, "/shop": {}}, "/shop/bug", "/"),
+        "priority": ({"/a/job": {}, "/a": {**closed, "priority": 1}, "/b/shop": {}}, "/b/shop/bug", "/"),
+        "condition": ({"/job": {}, "/job ": {**closed, "match": {"methods": ["GET"]}}}, "/job/bug", "/"),
+        "closed-regex": ({"/job": {}, "^/j..$": {**closed, "pathType": "Regex"}}, "/job/bug", "/"),
+        "below": ({"/": closed, "/ui": {}, "/ui/job": closed, "/u": {**closed, "pathType": "Exact", "priority": 1}},
+                  "/ui/bug", "/ui"),
+        "canary": ({"/ui": {}, "/ui ": {"match": {"headers": [{"name": "X-New", "type": "Present"}]}}},
+                   "/ui/bug", "/ui"),
+        "regex": ({"^/v": {"pathType": "Regex"}, "/shop": {}}, "/shop/bug", "/shop"),
+        "other-host": ({"/": {"rewrite": {"host": "www.test"}}, "/ui": {"rewrite": {"host": "ui.test"}}},
+                       "/ui/bug", "/ui"),
     }
     origins = {name: make_origin(name, status=lambda path: 200 if path in ("/", "/shop", "/ui") else 500)
                for name in cases}
@@ -103,8 +121,10 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
     for name, (routes, _, _) in cases.items():
         space = f"{unique}-{name}"
         apply(cluster, backend("app", origins[name].address, namespace=space),
-              *(route(f"r{i}", f"{space}.test", "app", namespace=space, path=path, **spec)
+              *(route(f"r{i}", f"{space}.test", "app", namespace=space, path=path.strip(), **spec)
                 for i, (path, spec) in enumerate(routes.items())))
+    cluster[0].api.put("routes", "r0", cluster[0].api.get("routes", "r0", f"{unique}-isolated")["spec"],
+                       f"{unique}-isolated", labels={"internal": "yes"})
 
     def fail():
         for name, (_, path, _) in cases.items():
@@ -115,6 +135,7 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
     until(fail, "the node sends its own requests", 60, pause=0.25)
     assert {name: set(probes(origin)) for name, origin in origins.items()} == \
         {name: {("GET", path)} for name, (_, _, path) in cases.items()}
+    assert {headers["Host"] for _, _, headers, _ in list(origins["other-host"].requests)} == {"ui.test"}
 
 
 def test_the_current_address_of_a_name_stands_in_for_a_former_one(cluster, receiver, unique, make_origin):

@@ -1,0 +1,199 @@
+/*
+ * The host and the path of a probe's GET; see the header. docs/reference/monitoring.md has the
+ * rules for outages. Each step reads the Routes of the host once, because a host may have
+ * thousands.
+ */
+#include "node/control/deploy/probe_target.h"
+
+#include "node/control/cluster/shard_exposure.h"
+#include "node/control/routing/routing_int.h"
+#include "proto/route_access.h"
+
+#include <string.h>
+#include <strings.h>
+
+/* ---- following a Route ---- */
+
+struct route_search {
+    const struct pool *pool;
+    const char *only; /* the id of the one acceptable Route, or NULL */
+    const struct route *found;
+};
+
+static const Skein__RouteSpec *spec_of(const struct route *route)
+{
+    return route_spec(route_object(route));
+}
+
+static bool forwards_to(const struct route *route, const struct pool *pool)
+{
+    for (size_t i = 0; i < route->target_count && route->admitted && !route->refused; i++) {
+        if (route->pools[i] == pool) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The first id wins, so that all nodes send the same request. */
+static bool prefer_route(void *arg, const struct route *route)
+{
+    struct route_search *search = arg;
+    if ((search->only == NULL || strcmp(route->id, search->only) == 0) &&
+        forwards_to(route, search->pool) &&
+        (search->found == NULL || strcmp(route->id, search->found->id) < 0)) {
+        search->found = route;
+    }
+    return true;
+}
+
+static bool is_literal(const char *text)
+{
+    return text != NULL && text[0] != '\0' && strpbrk(text, "${}* ") == NULL;
+}
+
+static bool is_regex(const Skein__RouteSpec *spec)
+{
+    return spec->path_type == SKEIN__ROUTE_SPEC__PATH_TYPE__Regex;
+}
+
+/* Returns what the endpoint would get for the Route's own host and path. */
+static struct probe_target follow_route(const struct pool *pool, const struct route *route)
+{
+    const Skein__RouteSpec *spec = spec_of(route);
+    char *host = unconst(route->host->name);
+    char *path = is_regex(spec) ? NULL : spec->path;
+    Skein__Rewrite rewrites[2] = {SKEIN__REWRITE__INIT, SKEIN__REWRITE__INIT};
+    if (spec->rewrite != NULL) {
+        rewrites[0] = *spec->rewrite;
+    }
+    for (size_t i = 0; i < MIN(spec->n_to, (size_t)route->target_count); i++) {
+        if (route->pools[i] == pool && spec->to[i]->rewrite != NULL) {
+            rewrites[1].host = spec->to[i]->rewrite->host;
+            rewrites[1].replace_prefix = spec->to[i]->rewrite->replace_prefix;
+            rewrites[1].replace_path = spec->to[i]->rewrite->replace_path;
+        }
+    }
+    for (size_t i = 0; i < ARRAY_LEN(rewrites); i++) {
+        if (rewrites[i].host != NULL) {
+            host = rewrites[i].host;
+        }
+        if (rewrites[i].replace_prefix != NULL) {
+            path = rewrites[i].replace_prefix;
+        }
+        if (rewrites[i].replace_path != NULL) {
+            path = rewrites[i].replace_path;
+        }
+    }
+    return (struct probe_target){.route = route,
+                                 .host = is_literal(host) ? host : NULL,
+                                 .path = is_literal(path) && path[0] == '/' ? path : unconst("/")};
+}
+
+static struct probe_target find_target(const struct pool *pool, const char *id)
+{
+    struct route_search search = {.pool = pool, .only = id};
+    pool_routes_each(pool, prefer_route, &search);
+    return search.found != NULL ? follow_route(pool, search.found)
+                                : (struct probe_target){.path = unconst("/")};
+}
+
+struct probe_target probe_target_first(const struct pool *pool)
+{
+    return find_target(pool, NULL);
+}
+
+/* ---- the path for an outage ---- */
+
+static const char *path_of(const Skein__RouteSpec *spec)
+{
+    return spec->path != NULL ? spec->path : "/";
+}
+
+static bool lists(char *const *names, size_t count, const char *name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (strcasecmp(names[i], name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether an ordinary client's GET passes, at whichever node it arrives. */
+static bool is_open(const struct routing *routing, const struct route *route)
+{
+    const unsigned ignored = RESTRICTS_OPTIONAL_CERTIFICATE | RESTRICTS_DENY | RESTRICTS_METHODS |
+                             RESTRICTS_RATE | RESTRICTS_WAF | RESTRICTS_DETECTING_WAF;
+    const Skein__RouteSpec *spec = spec_of(route);
+    return !route->refused && !shards_isolate(&routing->sharding.shards, route->mask) &&
+           route_restrictions(&spec->base, settings_spec_of(routing), ignored) == 0 &&
+           !lists(spec->deny_methods, spec->n_deny_methods, "GET") &&
+           (spec->n_listeners == 0 || lists(spec->listeners, spec->n_listeners, "http") ||
+            lists(spec->listeners, spec->n_listeners, "https"));
+}
+
+/* Whether the Route's path leads any client to the failing Backend, with the same Host header. */
+static bool can_stand_in(const struct pool *pool, const struct route *route,
+                         const struct probe_target *failing)
+{
+    if (!forwards_to(route, pool)) {
+        return false;
+    }
+    const Skein__RouteSpec *spec = spec_of(route);
+    bool is_used = route == failing->route;
+    for (size_t i = 0; i < MIN(spec->n_to, (size_t)route->target_count); i++) {
+        is_used |= route->pools[i] == pool && target_has_weight(spec->to[i]);
+    }
+    const char *host = follow_route(pool, route).host;
+    return is_used && !is_regex(spec) && spec->match == NULL && is_open(pool->routing, route) &&
+           strcasecmp(host != NULL ? host : "", failing->host != NULL ? failing->host : "") == 0;
+}
+
+/* Conditions and expressions are not evaluated, and count as matching. */
+static bool may_precede(const Skein__RouteSpec *other, const Skein__RouteSpec *spec)
+{
+    if (other->priority < spec->priority) {
+        return false;
+    }
+    bool must_be_equal = other->priority == spec->priority ||
+                         other->path_type == SKEIN__ROUTE_SPEC__PATH_TYPE__Exact;
+    return is_regex(other) ||
+           strncmp(path_of(other), path_of(spec), strlen(path_of(other)) + must_be_equal) == 0;
+}
+
+/* Whether a protected Route of the host may take the requests for this Route's own path. */
+static bool is_shadowed(const struct routing *routing, const struct route *route)
+{
+    for (const struct route *at = route->host->routes; at != NULL; at = at->next) {
+        if ((at->admitted || at->is_withheld) && !is_open(routing, at) &&
+            may_precede(spec_of(at), spec_of(route))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct probe_target probe_target_for_outage(const struct pool *pool, const char *id)
+{
+    struct probe_target target = find_target(pool, id);
+    if (target.route == NULL) {
+        return target;
+    }
+    const struct route *best = NULL;
+    size_t shortest = SIZE_MAX;
+    for (const struct route *at = target.route->host->routes; at != NULL; at = at->next) {
+        if (!can_stand_in(pool, at, &target)) {
+            continue;
+        }
+        size_t length = strlen(path_of(spec_of(at)));
+        if (best == NULL ||
+            (length != shortest ? length < shortest : strcmp(at->id, best->id) < 0)) {
+            best = at;
+            shortest = length;
+        }
+    }
+    bool is_public = best != NULL && !is_shadowed(pool->routing, best);
+    target.path = is_public ? follow_route(pool, best).path : unconst("/");
+    return target;
+}
