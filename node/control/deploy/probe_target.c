@@ -6,7 +6,7 @@
 #include "node/control/deploy/probe_target.h"
 
 #include "node/control/cluster/shard_exposure.h"
-#include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_rules.h"
 #include "proto/route_access.h"
 
 #include <string.h>
@@ -126,7 +126,7 @@ static bool is_open(const struct routing *routing, const struct route *route)
     const unsigned ignored = RESTRICTS_OPTIONAL_CERTIFICATE | RESTRICTS_DENY | RESTRICTS_METHODS |
                              RESTRICTS_RATE | RESTRICTS_WAF | RESTRICTS_DETECTING_WAF;
     const Skein__RouteSpec *spec = spec_of(route);
-    return !route->refused && !shards_isolate(&routing->sharding.shards, route->mask) &&
+    return !shards_isolate(&routing->sharding.shards, route->mask) &&
            route_restrictions(&spec->base, settings_spec_of(routing), ignored) == 0 &&
            !lists(spec->deny_methods, spec->n_deny_methods, "GET") &&
            (spec->n_listeners == 0 || lists(spec->listeners, spec->n_listeners, "http") ||
@@ -150,30 +150,6 @@ static bool can_stand_in(const struct pool *pool, const struct route *route,
            strcasecmp(host != NULL ? host : "", failing->host != NULL ? failing->host : "") == 0;
 }
 
-/* Conditions and expressions are not evaluated, and count as matching. */
-static bool may_precede(const Skein__RouteSpec *other, const Skein__RouteSpec *spec)
-{
-    if (other->priority < spec->priority) {
-        return false;
-    }
-    bool must_be_equal = other->priority == spec->priority ||
-                         other->path_type == SKEIN__ROUTE_SPEC__PATH_TYPE__Exact;
-    return is_regex(other) ||
-           strncmp(path_of(other), path_of(spec), strlen(path_of(other)) + must_be_equal) == 0;
-}
-
-/* Whether a protected Route of the host may take the requests for this Route's own path. */
-static bool is_shadowed(const struct routing *routing, const struct route *route)
-{
-    for (const struct route *at = route->host->routes; at != NULL; at = at->next) {
-        if ((at->admitted || at->is_withheld) && !is_open(routing, at) &&
-            may_precede(spec_of(at), spec_of(route))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 struct probe_target probe_target_for_outage(const struct pool *pool, const char *id)
 {
     struct probe_target target = find_target(pool, id);
@@ -193,7 +169,10 @@ struct probe_target probe_target_for_outage(const struct pool *pool, const char 
             shortest = length;
         }
     }
-    bool is_public = best != NULL && !is_shadowed(pool->routing, best);
-    target.path = is_public ? follow_route(pool, best).path : unconst("/");
+    const struct route *taker = NULL;
+    bool is_public = best != NULL &&
+                     route_find_taker(pool->routing, best, path_of(spec_of(best)), &taker) &&
+                     taker != NULL && can_stand_in(pool, taker, &target);
+    target.path = is_public ? follow_route(pool, taker).path : unconst("/");
     return target;
 }

@@ -17,6 +17,11 @@ const struct proxy_rule *routing_host_rules(const struct routing *routing, const
 struct proxy_rule route_selector_rule(const struct routing *routing, const struct route *route,
                                       struct compile_store *store);
 
+/* Finds the route that takes a plain GET for the path from a client of `entry`, or NULL. Returns
+ * false if the host has too many conditions to compile them for one question. */
+bool route_find_taker(const struct routing *routing, const struct route *entry, const char *path,
+                      const struct route **ret_route);
+
 /* Compiles the Regex path of a route whose host has many routes. While the caller keeps the result
  * (regex_free), compiling the host finds that work done. Returns NULL for other routes. */
 struct regex *route_precompile(const struct route *route);

@@ -12,7 +12,6 @@
 #include "node/control/routing/routing_rules.h"
 #include "node/control/routing/routing_tls.h"
 #include "node/control/status/status.h"
-#include "node/proxy/api/proxy_explain.h"
 #include "proto/validate/route_oidc.h"
 #include "proto/validate/validate.h"
 
@@ -178,44 +177,6 @@ static bool is_plaintext(const char *issuer)
                : len != strlen("localhost") || strncmp(host, "localhost", len) != 0;
 }
 
-/* The route that takes a browser's request for the path, or NULL. The browser is a client of
- * `entry`. Returns false if the host has too many conditions to compile them for a status. */
-static bool find_taker(const struct routing *routing, const struct route *entry, const char *path,
-                       const struct route **ret_route)
-{
-    const Skein__RouteSpec *spec = route_spec(route_object(entry));
-    bool tls = entry->excluded == BUILTIN_HTTP || (entry->excluded == 0 && spec->tls != NULL);
-    struct compile_store store = {0};
-    struct proxy_rule *rules = compile_make(&store, entry->host->route_count, sizeof(*rules));
-    size_t count = 0;
-    size_t conditions = 0;
-    for (const struct route *at = entry->host->routes; at != NULL; at = at->next) {
-        if (at->admitted && (at->excluded & (tls ? BUILTIN_HTTPS : BUILTIN_HTTP)) == 0) {
-            const struct proxy_rule rule = rules[count++] =
-                route_selector_rule(routing, at, &store);
-            if (rule.match != NULL) {
-                conditions += 1 + rule.match->step_count + rule.match->condition_count;
-            }
-        }
-    }
-    const char *network =
-        spec->match != NULL && spec->match->n_clients > 0 ? spec->match->clients[0] : "192.0.2.255";
-    struct addr client;
-    bool is_known = conditions <= SIBLINGS_MAX &&
-                    addr_parse_ip(network, strcspn(network, "/"), &client) == RC_OK;
-    if (is_known) {
-        const char *host = entry->host->name;
-        char *head = mem_printf("GET %s HTTP/1.1\r\nHost: %s%s\r\n\r\n", path,
-                                host[0] == '*' ? "x" : "", host + strspn(host, "*"));
-        struct dry_run *run = dry_run_open(rules, count);
-        *ret_route = route_entry(routing, dry_run_route(run, head, &client, tls), host);
-        dry_run_free(run);
-        mem_free(head);
-    }
-    compile_store_free(&store);
-    return is_known;
-}
-
 static bool handles(const struct object *route, const char *identity, const char *path,
                     bool is_logout)
 {
@@ -240,7 +201,8 @@ static void check_reach(const struct routing *routing, const struct object *obje
     const struct route *entry = route_entry(routing, object->id, NULL);
     const struct route *taker = NULL;
     if (path == NULL || entry == NULL || !entry->admitted ||
-        entry->host->route_count > SIBLINGS_MAX || !find_taker(routing, entry, path, &taker)) {
+        entry->host->route_count > SIBLINGS_MAX ||
+        !route_find_taker(routing, entry, path, &taker)) {
         return;
     }
     char *identity = route_oidc_identity(object->id, route_oidc(route_spec(object)));

@@ -91,6 +91,7 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
     A final space tells two Routes with one path apart.
     """
     closed, local = {"allowFrom": ["192.0.2.1"]}, {"allowFrom": ["127.0.0.0/8"]}
+    refusal = {"to": [], "respond": {"status": 403}}
     cases = {
         "refused": ({"/job": closed, "/shop": {}}, "/shop/bug", "/shop"),
         "quiet": ({"/hook": {}, "/ui": {}}, "/hook", "/ui"),
@@ -110,6 +111,13 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
                   "/ui/bug", "/ui"),
         "canary": ({"/ui": {}, "/ui ": {"match": {"headers": [{"name": "X-New", "type": "Present"}]}}},
                    "/ui/bug", "/ui"),
+        "blockers": ({"/ui": {}, r"/\.git(/.*)?": {**refusal, "pathType": "Regex"}, "/u": {**closed, "priority": 1},
+                      "/": {**refusal, "priority": 9, "match": {"headers": [{"name": "User-Agent", "value": "bot"}]}}},
+                     "/ui/bug", "/ui"),
+        "answered": ({"/job": {}, "/job ": {"to": [], "respond": {"status": 200}, "pathType": "Exact"}},
+                     "/job/bug", "/"),
+        "decoded": ({"/%C3%A9/j": {}, "/é": {**closed, "pathForm": "Decoded", "priority": 1}, "/shop/basket": {}},
+                    "/shop/basket", "/"),
         "regex": ({"^/v": {"pathType": "Regex"}, "/shop": {}}, "/shop/bug", "/shop"),
         "other-host": ({"/": {"rewrite": {"host": "www.test"}}, "/ui": {"rewrite": {"host": "ui.test"}}},
                        "/ui/bug", "/ui"),
