@@ -92,6 +92,7 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
     """
     closed, local = {"allowFrom": ["192.0.2.1"]}, {"allowFrom": ["127.0.0.0/8"]}
     refusal = {"to": [], "respond": {"status": 403}}
+    conditions = [{"name": f"X-{i}", "type": "Present"} for i in range(16)]
     cases = {
         "refused": ({"/job": closed, "/shop": {}}, "/shop/bug", "/shop"),
         "quiet": ({"/hook": {}, "/ui": {}}, "/hook", "/ui"),
@@ -116,8 +117,9 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
                      "/ui/bug", "/ui"),
         "answered": ({"/job": {}, "/job ": {"to": [], "respond": {"status": 200}, "pathType": "Exact"}},
                      "/job/bug", "/"),
-        "decoded": ({"/%C3%A9/j": {}, "/é": {**closed, "pathForm": "Decoded", "priority": 1}, "/shop/basket": {}},
+        "decoded": ({"/%C3%A9/j": {}, "/\u00e9": {**closed, "pathForm": "Decoded", "priority": 1}, "/shop/basket": {}},
                     "/shop/basket", "/"),
+        "crowded": ({"/ui": {}, **{f"/c{i}": {"match": {"headers": conditions}} for i in range(16)}}, "/ui/bug", "/"),
         "regex": ({"^/v": {"pathType": "Regex"}, "/shop": {}}, "/shop/bug", "/shop"),
         "other-host": ({"/": {"rewrite": {"host": "www.test"}}, "/ui": {"rewrite": {"host": "ui.test"}}},
                        "/ui/bug", "/ui"),
