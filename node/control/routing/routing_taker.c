@@ -13,6 +13,9 @@ enum { CONDITIONS_MAX = 256 };
 bool route_find_taker(const struct routing *routing, const struct route *entry, const char *path,
                       const struct route **ret_route)
 {
+    if (entry->host->route_count > TAKER_ROUTES_MAX) {
+        return false;
+    }
     const Skein__RouteSpec *spec = route_spec(route_object(entry));
     bool tls = entry->excluded == BUILTIN_HTTP || (entry->excluded == 0 && spec->tls != NULL);
     struct compile_store store = {0};

@@ -159,8 +159,6 @@ void status_aliases(const struct routing *routing, const struct gossip *core,
  * reach the route.
  */
 
-enum { SIBLINGS_MAX = 256 };
-
 static bool is_plaintext(const char *issuer)
 {
     static const char scheme[] = "http://";
@@ -201,12 +199,12 @@ static void check_reach(const struct routing *routing, const struct object *obje
     const struct route *entry = route_entry(routing, object->id, NULL);
     const struct route *taker = NULL;
     if (path == NULL || entry == NULL || !entry->admitted ||
-        entry->host->route_count > SIBLINGS_MAX ||
         !route_find_taker(routing, entry, path, &taker)) {
         return;
     }
     char *identity = route_oidc_identity(object->id, route_oidc(route_spec(object)));
-    bool found = taker != NULL && handles(route_object(taker), identity, path, is_logout);
+    bool found = taker != NULL && !taker->is_withheld &&
+                 handles(route_object(taker), identity, path, is_logout);
     mem_free(identity);
     if (!found) {
         const char *field = is_logout ? "logoutPath" : "callbackPath";
