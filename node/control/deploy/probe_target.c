@@ -1,12 +1,13 @@
 /*
  * The host and the path of a probe's GET; see the header. docs/reference/monitoring.md has the
- * rules for outages. Each step reads the Routes of the host once, because a host may have
- * thousands.
+ * rules for outages.
  */
 #include "node/control/deploy/probe_target.h"
 
 #include "node/control/cluster/shard_exposure.h"
+#include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_rules.h"
+#include "node/control/routing/routing_tls.h"
 #include "proto/route_access.h"
 
 #include <string.h>
@@ -57,6 +58,19 @@ static bool is_regex(const Skein__RouteSpec *spec)
     return spec->path_type == SKEIN__ROUTE_SPEC__PATH_TYPE__Regex;
 }
 
+/* Returns the Route's target for the Backend, or NULL. One with a weight is preferred. */
+static const Skein__Target *target_for(const struct pool *pool, const struct route *route)
+{
+    const Skein__RouteSpec *spec = spec_of(route);
+    const Skein__Target *found = NULL;
+    for (size_t i = 0; i < MIN(spec->n_to, (size_t)route->target_count); i++) {
+        if (route->pools[i] == pool && (found == NULL || !target_has_weight(found))) {
+            found = spec->to[i];
+        }
+    }
+    return found;
+}
+
 /* Returns what the endpoint would get for the Route's own host and path. */
 static struct probe_target follow_route(const struct pool *pool, const struct route *route)
 {
@@ -67,12 +81,11 @@ static struct probe_target follow_route(const struct pool *pool, const struct ro
     if (spec->rewrite != NULL) {
         rewrites[0] = *spec->rewrite;
     }
-    for (size_t i = 0; i < MIN(spec->n_to, (size_t)route->target_count); i++) {
-        if (route->pools[i] == pool && spec->to[i]->rewrite != NULL) {
-            rewrites[1].host = spec->to[i]->rewrite->host;
-            rewrites[1].replace_prefix = spec->to[i]->rewrite->replace_prefix;
-            rewrites[1].replace_path = spec->to[i]->rewrite->replace_path;
-        }
+    const Skein__Target *target = target_for(pool, route);
+    if (target != NULL && target->rewrite != NULL) {
+        rewrites[1].host = target->rewrite->host;
+        rewrites[1].replace_prefix = target->rewrite->replace_prefix;
+        rewrites[1].replace_path = target->rewrite->replace_path;
     }
     for (size_t i = 0; i < ARRAY_LEN(rewrites); i++) {
         if (rewrites[i].host != NULL) {
@@ -120,6 +133,31 @@ static bool lists(char *const *names, size_t count, const char *name)
     return false;
 }
 
+/* Returns the Route's host on listen.http and listen.https. Returns NULL if there is none, if its
+ * handshake requires a client certificate, or if it is too large to examine for each probe. */
+static const struct host *public_host(const struct routing *routing, const struct route *route)
+{
+    const struct route *entry = route_entry(routing, route->id, route->host->name);
+    while (entry != NULL && entry->host->table != NULL) {
+        entry = route_next_table(entry);
+    }
+    if (entry == NULL || entry->host->route_count > TAKER_ROUTES_MAX) {
+        return NULL;
+    }
+    const struct route *decider = host_tls_decider(entry->host);
+    const unsigned others = ~(unsigned)RESTRICTS_CERTIFICATE;
+    return decider != NULL &&
+                   route_restrictions(&spec_of(decider)->base, settings_spec_of(routing), others)
+               ? NULL
+               : entry->host;
+}
+
+/* Whether Settings.mergeSlashes or the endpoint could read the path as that of another Route. */
+static bool is_ambiguous(const char *path)
+{
+    return strpbrk(path, "%;\\") != NULL || strstr(path, "//") != NULL;
+}
+
 /* Whether an ordinary client's GET passes, at whichever node it arrives. */
 static bool is_open(const struct routing *routing, const struct route *route)
 {
@@ -128,9 +166,8 @@ static bool is_open(const struct routing *routing, const struct route *route)
     const Skein__RouteSpec *spec = spec_of(route);
     return !shards_isolate(&routing->sharding.shards, route->mask) &&
            route_restrictions(&spec->base, settings_spec_of(routing), ignored) == 0 &&
-           !lists(spec->deny_methods, spec->n_deny_methods, "GET") &&
-           (spec->n_listeners == 0 || lists(spec->listeners, spec->n_listeners, "http") ||
-            lists(spec->listeners, spec->n_listeners, "https"));
+           !lists(spec->deny_methods, spec->n_deny_methods, "GET") && !route->tls_lost &&
+           (route->excluded & (spec->tls != NULL ? BUILTIN_HTTPS : BUILTIN_HTTP)) == 0;
 }
 
 /* Whether the Route's path leads any client to the failing Backend, with the same Host header. */
@@ -141,10 +178,9 @@ static bool can_stand_in(const struct pool *pool, const struct route *route,
         return false;
     }
     const Skein__RouteSpec *spec = spec_of(route);
-    bool is_used = route == failing->route;
-    for (size_t i = 0; i < MIN(spec->n_to, (size_t)route->target_count); i++) {
-        is_used |= route->pools[i] == pool && target_has_weight(spec->to[i]);
-    }
+    const Skein__Target *target = target_for(pool, route);
+    bool is_used =
+        strcmp(route->id, failing->route->id) == 0 || (target != NULL && target_has_weight(target));
     const char *host = follow_route(pool, route).host;
     return is_used && !is_regex(spec) && spec->match == NULL && is_open(pool->routing, route) &&
            strcasecmp(host != NULL ? host : "", failing->host != NULL ? failing->host : "") == 0;
@@ -156,9 +192,10 @@ struct probe_target probe_target_for_outage(const struct pool *pool, const char 
     if (target.route == NULL) {
         return target;
     }
+    const struct host *host = public_host(pool->routing, target.route);
     const struct route *best = NULL;
     size_t shortest = SIZE_MAX;
-    for (const struct route *at = target.route->host->routes; at != NULL; at = at->next) {
+    for (const struct route *at = host != NULL ? host->routes : NULL; at != NULL; at = at->next) {
         if (!can_stand_in(pool, at, &target)) {
             continue;
         }
@@ -170,7 +207,7 @@ struct probe_target probe_target_for_outage(const struct pool *pool, const char 
         }
     }
     const struct route *taker = NULL;
-    bool is_public = best != NULL &&
+    bool is_public = best != NULL && !is_ambiguous(path_of(spec_of(best))) &&
                      route_find_taker(pool->routing, best, path_of(spec_of(best)), &taker) &&
                      taker != NULL && can_stand_in(pool, taker, &target);
     target.path = is_public ? follow_route(pool, taker).path : unconst("/");

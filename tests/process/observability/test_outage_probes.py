@@ -12,6 +12,7 @@ from support.api import apply, backend, route
 from support.client import Load
 from support.cluster import Cluster
 from support.name_server import NameServer
+from support.pki import Pki
 from support.ports import free_port
 from support.problems import await_problem, problems, subject_of
 from support.wait import until
@@ -21,11 +22,11 @@ ROUND_S = 10
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    """The first node owns all routes without the label `internal`, and the second forwards to it."""
+    """The first node owns all routes without labels, and the second forwards to it. No Shard selects `parked`."""
     made = Cluster(tmp_path_factory.mktemp("outages"), 2, workers=1).start()
     apply(made, {"kind": "Node", "metadata": {"name": made[0].name}, "spec": {"labels": {"edge": "yes"}}},
           {"kind": "Shard", "metadata": {"name": "all"},
-           "spec": {"nodeSelector": "edge", "routeSelector": "!internal"}},
+           "spec": {"nodeSelector": "edge", "routeSelector": "!internal,!parked"}},
           {"kind": "Shard", "metadata": {"name": "internal"},
            "spec": {"nodeSelector": "!edge", "routeSelector": "internal", "mode": "Refuse"}})
     until(lambda: all(node.api.metric("skein_owner_members") == 2 for node in made), "the nodes agree", 30)
@@ -85,7 +86,7 @@ def test_one_client_cannot_page_and_without_a_webhook_nothing_is_sent(cluster, r
 
 
 def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested(cluster, receiver, unique,
-                                                                                 make_origin):
+                                                                                 make_origin, tmp_path):
     """Each case has the Routes of one Backend, the path that fails, and the path that the node requests.
 
     A final space tells two Routes with one path apart.
@@ -93,6 +94,11 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
     closed, local = {"allowFrom": ["192.0.2.1"]}, {"allowFrom": ["127.0.0.0/8"]}
     refusal = {"to": [], "respond": {"status": 403}}
     conditions = [{"name": f"X-{i}", "type": "Present"} for i in range(16)]
+    node, edge, side_port = cluster[0], {"termination": "Edge"}, free_port()
+    with open(Pki(tmp_path).authority().cert, encoding="ascii") as file:
+        mutual = {**edge, "clientAuth": {"policy": "Required", "ca": file.read()}}
+    side, both = {"listeners": ["side"]}, {"listeners": ["side", "http"]}
+    idle = {"backend": "app", "weight": 0, "rewrite": {"replacePath": "/job"}}
     cases = {
         "refused": ({"/job": closed, "/shop": {}}, "/shop/bug", "/shop"),
         "quiet": ({"/hook": {}, "/ui": {}}, "/hook", "/ui"),
@@ -123,23 +129,39 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
         "regex": ({"^/v": {"pathType": "Regex"}, "/shop": {}}, "/shop/bug", "/shop"),
         "other-host": ({"/": {"rewrite": {"host": "www.test"}}, "/ui": {"rewrite": {"host": "ui.test"}}},
                        "/ui/bug", "/ui"),
+        "withheld": ({"/job": {"pathType": "Exact"}, "/job ": {}}, "/job/bug", "/"),
+        "idle-last": ({"/ui": {"to": [{"backend": "app"}, idle]}}, "/ui/bug", "/ui"),
+        "idle-first": ({"/ui": {"to": [idle, {"backend": "app"}]}}, "/ui/bug", "/ui"),
+        "handshake": ({"/admin": {"tls": mutual}, "/job": {"tls": edge}, "/shop": {}}, "/shop/bug", "/"),
+        "misdirected": ({"/oldest": {"tls": edge}, "/job": {"tls": {**edge, "profile": "Modern"}}, "/shop": {}},
+                        "/shop/bug", "/shop"),
+        "no-https": ({"/job": {"tls": edge, "listeners": ["http"]}, "/shop": {}}, "/shop/bug", "/shop"),
+        "side-only": ({"/shop": side, "/job": both, "/job ": {**closed, "pathType": "Exact"}}, "/shop/bug", "/"),
+        "side-exact": ({"/job": both, "/job ": {**closed, "pathType": "Exact"}}, "/job/bug", "/"),
+        "side-open": ({"/ui": both, "/j": side}, "/ui/bug", "/ui"),
+        "slashes": ({"//job": {}, "/job": closed, "/shop/basket": {}}, "/shop/basket", "/"),
+        "parameter": ({"/job;a": {}, "/job": closed, "/shop/basket": {}}, "/shop/basket", "/"),
+        "full": ({"/ui": {}, **{f"/job{i}": {} for i in range(255)}}, "/ui/bug", "/ui"),
+        "large": ({"/ui": {}, **{f"/job{i}": {} for i in range(256)}}, "/ui/bug", "/"),
     }
     origins = {name: make_origin(name, status=lambda path: 200 if path in ("/", "/shop", "/ui") else 500)
                for name in cases}
     apply(cluster, {"kind": "Policy", "metadata": {"name": "local", "namespace": f"{unique}-inherited"},
-                    "spec": {"hosts": [f"{unique}-inherited.test"], "route": local}})
+                    "spec": {"hosts": [f"{unique}-inherited.test"], "route": local}},
+          {"kind": "Listener", "metadata": {"name": "side"}, "spec": {"port": side_port}})
     for name, (routes, _, _) in cases.items():
         space = f"{unique}-{name}"
         apply(cluster, backend("app", origins[name].address, namespace=space),
               *(route(f"r{i}", f"{space}.test", "app", namespace=space, path=path.strip(), **spec)
                 for i, (path, spec) in enumerate(routes.items())))
-    cluster[0].api.put("routes", "r0", cluster[0].api.get("routes", "r0", f"{unique}-isolated")["spec"],
-                       f"{unique}-isolated", labels={"internal": "yes"})
+    for space, label in (f"{unique}-isolated", "internal"), (f"{unique}-withheld", "parked"):
+        node.api.put("routes", "r0", node.api.get("routes", "r0", space)["spec"], space, labels={label: "yes"})
 
     def fail():
         for name, (_, path, _) in cases.items():
+            port, address = (side_port, node.tcp_host) if name.startswith("side-") else (node.http_port, "127.0.0.1")
             headers = {"Host": f"{unique}-{name}.test"}
-            assert client.request(cluster[0].http_port, "POST", path, headers=headers).status == 500
+            assert client.request(port, "POST", path, headers=headers, host=address).status == 500, name
         return all(map(probes, origins.values()))
 
     until(fail, "the node sends its own requests", 60, pause=0.25)
