@@ -2,7 +2,6 @@
  * Asks the data plane's matcher which Route of a host takes a request; see routing_rules.h.
  */
 #include "node/base/mem.h"
-#include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_rules.h"
 #include "node/proxy/api/proxy_explain.h"
 
@@ -41,7 +40,11 @@ bool route_find_taker(const struct routing *routing, const struct route *entry, 
         char *head = mem_printf("GET %s HTTP/1.1\r\nHost: %s%s\r\n\r\n", path,
                                 host[0] == '*' ? "x" : "", host + strspn(host, "*"));
         struct dry_run *run = dry_run_open(rules, count);
-        *ret_route = route_entry(routing, dry_run_route(run, head, &client, tls), host);
+        const char *id = dry_run_route(run, head, &client, tls);
+        *ret_route = entry->host->routes; /* the Route may have entries in other tables too */
+        while (*ret_route != NULL && strcmp((*ret_route)->id, id) != 0) {
+            *ret_route = (*ret_route)->next;
+        }
         dry_run_free(run);
         mem_free(head);
     }

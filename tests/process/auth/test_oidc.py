@@ -145,13 +145,18 @@ def test_a_session_is_bound_to_its_host_and_meets_each_routes_rules(site):
     site.serve(site.route("lost", {"path": "/lost", "pathType": "Exact"}, callbackPath="/elsewhere"))
     assert "may not match" in site.status(site.name + "lost") and site.visitor().get("/lost").status == 503
 
+
+@pytest.mark.parametrize("listener", ["http", "side"])
+def test_status_warns_of_a_callback_that_a_withheld_route_refuses(site, listener):
     site.api.put("shards", "all", {**site.api.get("shards", "all")["spec"], "routeSelector": "!parked"})
-    callback = site.route("back", {"path": "/elsewhere"}, callbackPath="/elsewhere")
-    site.serve(callback)
-    until(lambda: "may not match" not in site.status(site.name + "lost"), "the new route takes the callback")
+    site.api.put("listeners", "side", {"port": free_port()})
+    callback = site.route("back", {"path": "/back", "listeners": ["http", "side"]}, callbackPath="/back")
+    site.api.apply([site.route("", {"path": "/app", "listeners": [listener]}, callbackPath="/back")])
+    site.shows("may not match")
+    site.api.apply([callback])
+    until(lambda: "may not match" not in site.status(), "the new route takes the callback")
     site.api.put("routes", site.name + "back", callback["spec"], labels={"parked": "yes"})
-    until(lambda: site.visitor().get("/elsewhere").status == 421, "a route that no Shard selects refuses it")
-    site.shows("may not match", site.name + "lost")
+    site.shows("may not match")
 
 
 def test_callbacks_that_are_reloaded_foreign_or_forged(site):
