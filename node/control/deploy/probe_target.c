@@ -158,6 +158,13 @@ static bool is_ambiguous(const char *path)
     return strpbrk(path, "%;\\") != NULL || strstr(path, "//") != NULL;
 }
 
+/* Only the host's owners keep tls_lost, and this node may own no more than an alias. */
+static bool is_misdirected(const struct routing *routing, const struct route *route)
+{
+    const struct route *decider = host_tls_decider(route->host);
+    return decider != NULL && route_loses_tls(routing, route, decider);
+}
+
 /* Whether an ordinary client's GET passes, at whichever node it arrives. */
 static bool is_open(const struct routing *routing, const struct route *route)
 {
@@ -166,7 +173,7 @@ static bool is_open(const struct routing *routing, const struct route *route)
     const Skein__RouteSpec *spec = spec_of(route);
     return !shards_isolate(&routing->sharding.shards, route->mask) &&
            route_restrictions(&spec->base, settings_spec_of(routing), ignored) == 0 &&
-           !lists(spec->deny_methods, spec->n_deny_methods, "GET") && !route->tls_lost &&
+           !lists(spec->deny_methods, spec->n_deny_methods, "GET") &&
            (route->excluded & (spec->tls != NULL ? BUILTIN_HTTPS : BUILTIN_HTTP)) == 0;
 }
 
@@ -209,7 +216,8 @@ struct probe_target probe_target_for_outage(const struct pool *pool, const char 
     const struct route *taker = NULL;
     bool is_public = best != NULL && !is_ambiguous(path_of(spec_of(best))) &&
                      route_find_taker(pool->routing, best, path_of(spec_of(best)), &taker) &&
-                     taker != NULL && can_stand_in(pool, taker, &target);
+                     taker != NULL && can_stand_in(pool, taker, &target) &&
+                     !is_misdirected(pool->routing, taker);
     target.path = is_public ? follow_route(pool, taker).path : unconst("/");
     return target;
 }

@@ -97,7 +97,7 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
     node, edge, side_port = cluster[0], {"termination": "Edge"}, free_port()
     with open(Pki(tmp_path).authority().cert, encoding="ascii") as file:
         mutual = {**edge, "clientAuth": {"policy": "Required", "ca": file.read()}}
-    side, both = {"listeners": ["side"]}, {"listeners": ["side", "http"]}
+    modern, side, both = {**edge, "profile": "Modern"}, {"listeners": ["side"]}, {"listeners": ["side", "http"]}
     idle = {"backend": "app", "weight": 0, "rewrite": {"replacePath": "/job"}}
     cases = {
         "refused": ({"/job": closed, "/shop": {}}, "/shop/bug", "/shop"),
@@ -133,8 +133,8 @@ def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested
         "idle-last": ({"/ui": {"to": [{"backend": "app"}, idle]}}, "/ui/bug", "/ui"),
         "idle-first": ({"/ui": {"to": [idle, {"backend": "app"}]}}, "/ui/bug", "/ui"),
         "handshake": ({"/admin": {"tls": mutual}, "/job": {"tls": edge}, "/shop": {}}, "/shop/bug", "/"),
-        "misdirected": ({"/oldest": {"tls": edge}, "/job": {"tls": {**edge, "profile": "Modern"}}, "/shop": {}},
-                        "/shop/bug", "/shop"),
+        "misdirected": ({"/oldest": {"tls": edge}, "/job": {"tls": modern}, "/shop": {}}, "/shop/bug", "/"),
+        "same-policy": ({"/oldest": {"tls": modern}, "/ui": {"tls": modern}, "/shop": {}}, "/shop/bug", "/ui"),
         "no-https": ({"/job": {"tls": edge, "listeners": ["http"]}, "/shop": {}}, "/shop/bug", "/shop"),
         "side-only": ({"/shop": side, "/job": both, "/job ": {**closed, "pathType": "Exact"}}, "/shop/bug", "/"),
         "side-exact": ({"/job": both, "/job ": {**closed, "pathType": "Exact"}}, "/job/bug", "/"),
