@@ -317,11 +317,11 @@ def without_one_field(sample):
             yield name, smaller
 
 
-def refused_anew(site, key, failures):
-    """The failed clients that the current configuration refuses on a new connection too."""
+def refused_anew(site, key):
+    """The clients that the current configuration refuses on a new connection. An open one may not have failed yet."""
     refused = set()
     for client in site.clients(key):
-        if str(client) in map(str, failures) and attempt(client, client.ask, "POST"):
+        if attempt(client, client.ask, "POST"):
             refused.add(str(client))
         client.close()
     return refused
@@ -368,7 +368,7 @@ def test_no_change_of_a_single_field_fails_a_client(site, key, index):
             if site.change(key, smaller, expect=(200, 422)).status == 422:
                 continue
             failures = traffic.failures()
-            refused = refused_anew(site, key, failures)
+            refused = refused_anew(site, key)
             site.change(key, sample)
             found += [f"{failure}, without {name}" for client, failure in (failures | traffic.failures()).items()
                       if str(client) not in refused]
