@@ -6,14 +6,123 @@
 
 #include "node/base/mem.h"
 #include "node/base/tenant.h"
-#include "node/control/deploy/probe_target.h"
 #include "node/control/routing/routing_check_specs.h"
+#include "proto/route_access.h"
 #include "proto/validate/route_tls.h"
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { CONNECT_TIMEOUT_MS = 3000 };
+
+/* ---- the host and the path of the GET ---- */
+
+/* The strings are those that the endpoint gets, and belong to the Route. */
+struct probe_target {
+    const struct route *route; /* NULL: no such Route forwards to the Backend */
+    char *host;                /* may be NULL */
+    char *path;
+};
+
+struct route_search {
+    const struct pool *pool;
+    const char *only; /* the id of the one acceptable Route, or NULL */
+    const struct route *found;
+};
+
+static const Skein__RouteSpec *spec_of(const struct route *route)
+{
+    return route_spec(route_object(route));
+}
+
+static bool forwards_to(const struct route *route, const struct pool *pool)
+{
+    for (size_t i = 0; i < route->target_count && route->admitted && !route->refused; i++) {
+        if (route->pools[i] == pool) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The first id wins, so that all nodes send the same request. */
+static bool prefer_route(void *arg, const struct route *route)
+{
+    struct route_search *search = arg;
+    if ((search->only == NULL || strcmp(route->id, search->only) == 0) &&
+        forwards_to(route, search->pool) &&
+        (search->found == NULL || strcmp(route->id, search->found->id) < 0)) {
+        search->found = route;
+    }
+    return true;
+}
+
+static bool is_literal(const char *text)
+{
+    return text != NULL && text[0] != '\0' && strpbrk(text, "${}* ") == NULL;
+}
+
+static bool is_regex(const Skein__RouteSpec *spec)
+{
+    return spec->path_type == SKEIN__ROUTE_SPEC__PATH_TYPE__Regex;
+}
+
+/* Returns the Route's target for the Backend, or NULL. One with a weight is preferred. */
+static const Skein__Target *target_for(const struct pool *pool, const struct route *route)
+{
+    const Skein__RouteSpec *spec = spec_of(route);
+    const Skein__Target *found = NULL;
+    for (size_t i = 0; i < MIN(spec->n_to, (size_t)route->target_count); i++) {
+        if (route->pools[i] == pool && (found == NULL || !target_has_weight(found))) {
+            found = spec->to[i];
+        }
+    }
+    return found;
+}
+
+/* Returns what the endpoint would get for the Route's own host and path. */
+static struct probe_target follow_route(const struct pool *pool, const struct route *route)
+{
+    const Skein__RouteSpec *spec = spec_of(route);
+    char *host = unconst(route->host->name);
+    char *path = is_regex(spec) ? NULL : spec->path;
+    Skein__Rewrite rewrites[2] = {SKEIN__REWRITE__INIT, SKEIN__REWRITE__INIT};
+    if (spec->rewrite != NULL) {
+        rewrites[0] = *spec->rewrite;
+    }
+    const Skein__Target *target = target_for(pool, route);
+    if (target != NULL && target->rewrite != NULL) {
+        rewrites[1].host = target->rewrite->host;
+        rewrites[1].replace_prefix = target->rewrite->replace_prefix;
+        rewrites[1].replace_path = target->rewrite->replace_path;
+    }
+    for (size_t i = 0; i < ARRAY_LEN(rewrites); i++) {
+        if (rewrites[i].host != NULL) {
+            host = rewrites[i].host;
+        }
+        if (rewrites[i].replace_prefix != NULL) {
+            path = rewrites[i].replace_prefix;
+        }
+        if (rewrites[i].replace_path != NULL) {
+            path = rewrites[i].replace_path;
+        }
+    }
+    return (struct probe_target){.route = route,
+                                 .host = is_literal(host) ? host : NULL,
+                                 .path = is_literal(path) && path[0] == '/' ? path : unconst("/")};
+}
+
+/* Follows the Route with this id, or with NULL the first Route of the Backend. */
+static struct probe_target find_target(const struct pool *pool, const char *id)
+{
+    struct route_search search = {.pool = pool, .only = id};
+    pool_routes_each(pool, prefer_route, &search);
+    return search.found != NULL ? follow_route(pool, search.found)
+                                : (struct probe_target){.path = unconst("/")};
+}
+
+/* ---- the checks ---- */
 
 static void add_spec(struct probe_checks *checks, struct check_spec *spec, const char *text)
 {
@@ -58,7 +167,7 @@ static int add_bare_connect(struct probe_checks *checks, const struct pool *pool
 static bool carries_http(const struct pool *pool, const struct route *route)
 {
     if (route != NULL) {
-        return !route_tls_relays(route_spec(route_object(route))->tls);
+        return !route_tls_relays(spec_of(route)->tls);
     }
     return pool_spec(pool)->protocol != SKEIN__BACKEND_SPEC__PROTOCOL__Tcp && !pool->is_udp &&
            !pool->waf_only && pool->tcp_count == 0;
@@ -112,10 +221,13 @@ int probe_checks_init(struct probe_checks *checks, const struct pool *pool, cons
                                    "the health check", err) != RC_OK) {
         return RC_INVALID;
     }
-    const struct probe_target target =
-        route != NULL ? probe_target_for_outage(pool, route) : probe_target_first(pool);
-    if (route != NULL && target.route == NULL) {
-        return err_set(err, RC_INVALID, "the Backend is no target of Route %s", route);
+    struct probe_target target = find_target(pool, route);
+    if (route != NULL) {
+        if (target.route == NULL) {
+            return err_set(err, RC_INVALID, "the Backend is no target of Route %s", route);
+        }
+        /* Any client can cause this GET, and no access rule applies to it. */
+        target.path = unconst("/");
     }
     bool only_connects =
         !is_configured || (check.type == SKEIN__HEALTH_CHECK__TYPE__Tcp && check.n_steps == 0);

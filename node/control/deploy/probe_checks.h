@@ -22,7 +22,8 @@ struct probe_checks {
     char text[PROBE_CHECKS_TEXT_MAX]; /* for people */
 };
 
-/* `route` is NULL, or the id of the Route whose outage the GET should confirm; see probe_target.h.
+/* `route` is NULL, or the id of the Route whose outage the GET should confirm. That GET has the
+ * Route's host, and always the path "/".
  * RC_INVALID: the Backend cannot be probed in this way. Always call probe_checks_deinit. */
 MUST_CHECK int probe_checks_init(struct probe_checks *checks, const struct pool *pool,
                                  const char *route, const Skein__Deploy__ProbeRequest *request,

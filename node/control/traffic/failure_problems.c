@@ -103,7 +103,8 @@ static const char *describe_outage(enum outage_state outage)
         return "; the node's own request fails too";
     }
     if (outage == OUTAGE_REFUTED) {
-        return "; the node's own request succeeds, so no alert is sent for fewer than five clients";
+        return "; the node's own GET / gets a status below 500, so an alert needs five clients or "
+               "a health check";
     }
     return "";
 }

@@ -12,7 +12,6 @@ from support.api import apply, backend, route
 from support.client import Load
 from support.cluster import Cluster
 from support.name_server import NameServer
-from support.pki import Pki
 from support.ports import free_port
 from support.problems import await_problem, problems, subject_of
 from support.wait import until
@@ -22,13 +21,10 @@ ROUND_S = 10
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    """The first node owns all routes without labels, and the second forwards to it. No Shard selects `parked`."""
+    """The first node owns all routes, and the second forwards to it."""
     made = Cluster(tmp_path_factory.mktemp("outages"), 2, workers=1).start()
     apply(made, {"kind": "Node", "metadata": {"name": made[0].name}, "spec": {"labels": {"edge": "yes"}}},
-          {"kind": "Shard", "metadata": {"name": "all"},
-           "spec": {"nodeSelector": "edge", "routeSelector": "!internal,!parked"}},
-          {"kind": "Shard", "metadata": {"name": "internal"},
-           "spec": {"nodeSelector": "!edge", "routeSelector": "internal", "mode": "Refuse"}})
+          {"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": "edge"}})
     until(lambda: all(node.api.metric("skein_owner_members") == 2 for node in made), "the nodes agree", 30)
     yield made
     made.stop()
@@ -78,96 +74,65 @@ def test_one_client_cannot_page_and_without_a_webhook_nothing_is_sent(cluster, r
 
     began = time.monotonic()
     set_alerts(node, receiver.webhook("chat"))
-    until(lambda: "own request succeeds, so no alert" in "".join(fail()) and len(probes(*origins)) >= 6,
+    until(lambda: "own GET / gets a status below 500" in "".join(fail()) and len(probes(*origins)) >= 6,
           "two rounds have passed", 60, pause=0.25)
     assert len(probes(*origins)) <= 3 * (1 + (time.monotonic() - began) // ROUND_S)
     assert set(probes(*origins)) == {("GET", "/")} and set(probes(checked)) <= {("GET", "/healthz")}
     assert not incidents(node, subject) and not receiver.got("chat")
 
 
-def test_a_client_cannot_choose_the_path_and_protected_paths_are_never_requested(cluster, receiver, unique,
-                                                                                 make_origin, tmp_path):
-    """Each case has the Routes of one Backend, the path that fails, and the path that the node requests.
-
-    A final space tells two Routes with one path apart.
-    """
+def test_the_node_requests_only_the_root_with_the_host_of_the_failing_route(cluster, receiver, unique, make_origin):
+    """Each case has the Routes of one Backend, and the path that fails. A final space tells equal paths apart."""
     closed, local = {"allowFrom": ["192.0.2.1"]}, {"allowFrom": ["127.0.0.0/8"]}
-    refusal = {"to": [], "respond": {"status": 403}}
-    conditions = [{"name": f"X-{i}", "type": "Present"} for i in range(16)]
-    node, edge, side_port = cluster[0], {"termination": "Edge"}, free_port()
-    with open(Pki(tmp_path).authority().cert, encoding="ascii") as file:
-        mutual = {**edge, "clientAuth": {"policy": "Required", "ca": file.read()}}
-    modern, side, both = {**edge, "profile": "Modern"}, {"listeners": ["side"]}, {"listeners": ["side", "http"]}
-    idle = {"backend": "app", "weight": 0, "rewrite": {"replacePath": "/job"}}
+    idle = {"backend": "app", "weight": 0, "rewrite": {"host": "idle.test", "replacePath": "/job"}}
+    used = {"backend": "app", "rewrite": {"host": "ui.test", "replacePrefix": "/job"}}
     cases = {
-        "refused": ({"/job": closed, "/shop": {}}, "/shop/bug", "/shop"),
-        "quiet": ({"/hook": {}, "/ui": {}}, "/hook", "/ui"),
-        "admitted": ({"/job": local}, "/job", "/"),
-        "rewritten": ({"/": {**local, "rewrite": {"replacePath": "/job"}}}, "/", "/"),
-        "method": ({"/job": {"match": {"methods": ["POST"]}}}, "/job", "/"),
-        "no-get": ({"/job": {"denyMethods": ["get"]}}, "/job", "/"),
-        "no-trace": ({"/ui": {"denyMethods": ["TRACE"], "listeners": ["http"]}}, "/ui/bug", "/ui"),
-        "standby": ({"/": {"to": [{"backend": "old"}, {"backend": "app", "weight": 0}]}, "/ui": {}}, "/ui/bug", "/ui"),
-        "inherited": ({"/job": {}}, "/job", "/"),
-        "isolated": ({"/job": {}, "/shop": {}}, "/shop/bug", "/shop"),
-        "exact": ({"/job": {}, "/job ": {**closed, "pathType": "Exact"}, "/shop": {}}, "/shop/bug", "/"),
-        "priority": ({"/a/job": {}, "/a": {**closed, "priority": 1}, "/b/shop": {}}, "/b/shop/bug", "/"),
-        "condition": ({"/job": {}, "/job ": {**closed, "match": {"methods": ["GET"]}}}, "/job/bug", "/"),
-        "closed-regex": ({"/job": {}, "^/j..$": {**closed, "pathType": "Regex"}}, "/job/bug", "/"),
-        "below": ({"/": closed, "/ui": {}, "/ui/job": closed, "/u": {**closed, "pathType": "Exact", "priority": 1}},
-                  "/ui/bug", "/ui"),
-        "canary": ({"/ui": {}, "/ui ": {"match": {"headers": [{"name": "X-New", "type": "Present"}]}}},
-                   "/ui/bug", "/ui"),
-        "blockers": ({"/ui": {}, r"/\.git(/.*)?": {**refusal, "pathType": "Regex"}, "/u": {**closed, "priority": 1},
-                      "/": {**refusal, "priority": 9, "match": {"headers": [{"name": "User-Agent", "value": "bot"}]}}},
-                     "/ui/bug", "/ui"),
-        "answered": ({"/job": {}, "/job ": {"to": [], "respond": {"status": 200}, "pathType": "Exact"}},
-                     "/job/bug", "/"),
-        "decoded": ({"/%C3%A9/j": {}, "/\u00e9": {**closed, "pathForm": "Decoded", "priority": 1}, "/shop/basket": {}},
-                    "/shop/basket", "/"),
-        "crowded": ({"/ui": {}, **{f"/c{i}": {"match": {"headers": conditions}} for i in range(16)}}, "/ui/bug", "/"),
-        "regex": ({"^/v": {"pathType": "Regex"}, "/shop": {}}, "/shop/bug", "/shop"),
-        "other-host": ({"/": {"rewrite": {"host": "www.test"}}, "/ui": {"rewrite": {"host": "ui.test"}}},
-                       "/ui/bug", "/ui"),
-        "withheld": ({"/job": {"pathType": "Exact"}, "/job ": {}}, "/job/bug", "/"),
-        "idle-last": ({"/ui": {"to": [{"backend": "app"}, idle]}}, "/ui/bug", "/ui"),
-        "idle-first": ({"/ui": {"to": [idle, {"backend": "app"}]}}, "/ui/bug", "/ui"),
-        "handshake": ({"/admin": {"tls": mutual}, "/job": {"tls": edge}, "/shop": {}}, "/shop/bug", "/"),
-        "misdirected": ({"/oldest": {"tls": edge}, "/job": {"tls": modern}, "/shop": {}}, "/shop/bug", "/"),
-        "same-policy": ({"/oldest": {"tls": modern}, "/ui": {"tls": modern}, "/shop": {}}, "/shop/bug", "/ui"),
-        "no-https": ({"/job": {"tls": edge, "listeners": ["http"]}, "/shop": {}}, "/shop/bug", "/shop"),
-        "side-only": ({"/shop": side, "/job": both, "/job ": {**closed, "pathType": "Exact"}}, "/shop/bug", "/"),
-        "side-exact": ({"/job": both, "/job ": {**closed, "pathType": "Exact"}}, "/job/bug", "/"),
-        "side-open": ({"/ui": both, "/j": side}, "/ui/bug", "/ui"),
-        "slashes": ({"//job": {}, "/job": closed, "/shop/basket": {}}, "/shop/basket", "/"),
-        "parameter": ({"/job;a": {}, "/job": closed, "/shop/basket": {}}, "/shop/basket", "/"),
-        "full": ({"/ui": {}, **{f"/job{i}": {} for i in range(255)}}, "/ui/bug", "/ui"),
-        "large": ({"/ui": {}, **{f"/job{i}": {} for i in range(256)}}, "/ui/bug", "/"),
+        "open": ({"/ui": {}}, "/ui/bug"),
+        "refused": ({"/job": closed, "/shop": {}}, "/shop/bug"),
+        "denied": ({"/job": {"denyFrom": ["0.0.0.0/0", "::/0"]}, "/shop": {}}, "/shop/bug"),
+        "admitted": ({"/job": local}, "/job"),
+        "rewritten": ({"/": {**local, "rewrite": {"replacePath": "/job"}}}, "/"),
+        "plaintext": ({"/job": {"tls": {"termination": "None"}},
+                       "/job ": {**closed, "pathType": "Exact", "listeners": ["http"]}}, "/job/bug"),
+        "ui-second": ({"/": {"rewrite": {"host": "www.test"}}, "/ui": {"rewrite": {"host": "ui.test"}}}, "/ui/bug"),
+        "ui-first": ({"/ui": {"to": [used, idle]}}, "/ui/bug"),
+        "ui-last": ({"/ui": {"to": [idle, used]}}, "/ui/bug"),
     }
-    origins = {name: make_origin(name, status=lambda path: 200 if path in ("/", "/shop", "/ui") else 500)
-               for name in cases}
-    apply(cluster, {"kind": "Policy", "metadata": {"name": "local", "namespace": f"{unique}-inherited"},
-                    "spec": {"hosts": [f"{unique}-inherited.test"], "route": local}},
-          {"kind": "Listener", "metadata": {"name": "side"}, "spec": {"port": side_port}})
-    for name, (routes, _, _) in cases.items():
+    origins = {name: make_origin(name, status=lambda path: 200 if path == "/" else 500) for name in cases}
+    for name, (routes, _) in cases.items():
         space = f"{unique}-{name}"
         apply(cluster, backend("app", origins[name].address, namespace=space),
               *(route(f"r{i}", f"{space}.test", "app", namespace=space, path=path.strip(), **spec)
                 for i, (path, spec) in enumerate(routes.items())))
-    for space, label in (f"{unique}-isolated", "internal"), (f"{unique}-withheld", "parked"):
-        node.api.put("routes", "r0", node.api.get("routes", "r0", space)["spec"], space, labels={label: "yes"})
 
     def fail():
-        for name, (_, path, _) in cases.items():
-            port, address = (side_port, node.tcp_host) if name.startswith("side-") else (node.http_port, "127.0.0.1")
+        for name, (_, path) in cases.items():
             headers = {"Host": f"{unique}-{name}.test"}
-            assert client.request(port, "POST", path, headers=headers, host=address).status == 500, name
+            assert client.request(cluster[0].http_port, "POST", path, headers=headers).status == 500, name
         return all(map(probes, origins.values()))
 
     until(fail, "the node sends its own requests", 60, pause=0.25)
-    assert {name: set(probes(origin)) for name, origin in origins.items()} == \
-        {name: {("GET", path)} for name, (_, _, path) in cases.items()}
-    assert {headers["Host"] for _, _, headers, _ in list(origins["other-host"].requests)} == {"ui.test"}
+    assert {name: set(probes(origin)) for name, origin in origins.items()} == dict.fromkeys(cases, {("GET", "/")})
+    for name, origin in origins.items():
+        host = "ui.test" if name.startswith("ui-") else f"{unique}-{name}.test"
+        assert {headers["Host"] for _, _, headers, _ in list(origin.requests)} == {host}, name
+
+
+def test_a_health_check_reports_the_outage_of_an_application_below_a_prefix(cluster, receiver, unique, make_origin):
+    origin = make_origin("app", status=lambda path: 500 if path.startswith("/wiki") else 404)
+    node, subject = cluster[0], f"{unique}/{origin.address}"
+    apply(cluster, backend("app", origin.address, namespace=unique),
+          route("web", f"{unique}.test", "app", namespace=unique, path="/wiki"))
+
+    def fail():
+        client.request(node.http_port, "GET", "/wiki", headers={"Host": f"{unique}.test"})
+        return [(one["severity"], one["message"]) for one in problems(node) if subject_of(one).startswith(unique)]
+
+    until(lambda: any(severity == "Notice" and message.endswith("five clients or a health check")
+                      for severity, message in fail()), "the problem names the remedy", 60, pause=0.25)
+    apply(cluster, backend("app", origin.address, namespace=unique,
+                           healthCheck={"type": "Http", "path": "/wiki", "interval": "1s"}))
+    until(lambda: fail() and states(receiver, subject) == ["Open"], "the webhook has the outage", 60, pause=0.25)
 
 
 def test_the_current_address_of_a_name_stands_in_for_a_former_one(cluster, receiver, unique, make_origin):
