@@ -17,10 +17,8 @@ const struct proxy_rule *routing_host_rules(const struct routing *routing, const
 struct proxy_rule route_selector_rule(const struct routing *routing, const struct route *route,
                                       struct compile_store *store);
 
-enum { TAKER_ROUTES_MAX = 256 };
-
 /* Finds the route that takes a plain GET for the path from a client of `entry`, or NULL. Returns
- * false if the host has too many routes or conditions to compile them for one question. */
+ * false if the host has too many routes, conditions or networks to compile for one question. */
 bool route_find_taker(const struct routing *routing, const struct route *entry, const char *path,
                       const struct route **ret_route);
 

@@ -159,6 +159,23 @@ def test_status_warns_of_a_callback_that_a_withheld_route_refuses(site, listener
     site.shows("may not match")
 
 
+def test_status_looks_for_the_callback_of_a_plaintext_route_on_http(site):
+    site.api.apply([site.route("", {"path": "/app", "tls": {"termination": "None"}}, callbackPath="/back")])
+    site.shows("may not match")
+    site.api.apply([site.route("back", {"path": "/back", "listeners": ["http"]}, callbackPath="/back")])
+    until(lambda: "may not match" not in site.status(), "the new route takes the callback")
+
+
+def test_status_does_not_compile_more_networks_than_its_limit(site):
+    networks = [f"10.{i >> 8}.{i & 255}.0/24" for i in range(4096)]
+    large = {"match": {"clients": networks}, "clientAddress": {"trustedProxies": networks}}
+    site.api.apply([*(route(f"{site.name}-{i}", site.host, site.name, path=f"/{i}", **large) for i in range(2)),
+                    site.route("", {"path": "/app"}, callbackPath="/back")])
+    site.shows("may not match")
+    site.api.apply([route(f"{site.name}-2", site.host, site.name, path="/2", match={"clients": networks[:1]})])
+    until(lambda: "may not match" not in site.status(), "one more network ends the check")
+
+
 def test_callbacks_that_are_reloaded_foreign_or_forged(site):
     ann, eve = site.serve(), site.visitor()
     callback = site.provider.authorize(ann.get("/page").headers["Location"])
