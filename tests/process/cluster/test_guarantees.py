@@ -128,9 +128,10 @@ class Faults:
     def __init__(self, cluster, seed):
         self.cluster, self.rng, self.done = cluster, random.Random(seed), []
 
-    def run(self, seconds):
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
+    def run(self, seconds, has_enough):
+        """On a busy machine, the faults go on until the clients have observed enough."""
+        start = time.monotonic()
+        while time.monotonic() < start + (seconds if has_enough() else 2 * SLOW * seconds):
             nodes = self.rng.sample(self.cluster.nodes, 8)
             network = self.rng.choice((self.calm, self.partition, self.no_tcp, self.loss, self.cut_transfers))
             process = self.rng.choice((self.kill, self.kill, self.kill_all, self.freeze, self.restart, self.wipe))
@@ -206,18 +207,22 @@ def test_guarantees_under_random_faults(network, make_cluster, make_nginx, show,
     cluster[0].api.apply(documents(backend("web", make_nginx("web").address), *filler("base", 2000),
                                    *(route(host.split(".")[0], host, "web") for host in BASE_HOSTS)))
     faults, clients = Faults(cluster, seed), Clients(cluster, seed)
+
+    def has_enough():
+        return (clients.acknowledged > 100 and clients.confirmed and watch.refused > 1000
+                and clients.ready_responses > 1000)
+
     try:
         with never_open(cluster, clients.some_targets, pause=0.01) as watch:
             with clients:
-                faults.run(SECONDS)
+                faults.run(SECONDS, has_enough)
             cluster.wait_ready(90)
             chaos.wait_agreement(cluster)
         assert not clients.problems, "\n".join(clients.problems[:10])
         for node in cluster:
             assert all(node.get(host, path).status in (403, 404) for host, path in clients.targets)
             assert [host for host in clients.confirmed if node.get(host).status != 200] == []
-        assert clients.acknowledged > 100 and clients.confirmed and watch.refused > 1000
-        assert clients.ready_responses > 1000
+        assert has_enough(), (clients.acknowledged, len(clients.confirmed), watch.refused, clients.ready_responses)
     except BaseException:
         show(f"SKEIN_CHAOS_SEEDS={seed} replays it; faults:\n      " + "\n      ".join(faults.done))
         raise
