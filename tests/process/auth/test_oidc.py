@@ -257,6 +257,17 @@ def test_refreshes_survive_outages_and_end_with_the_grant(site):
 
 
 def test_floods_and_a_slow_provider_stay_contained(site, nodes):
+    slow, other, release = ProtectedHost(nodes), ProtectedHost(nodes), threading.Event()
+    slow.provider.answers["/token"] = lambda _: release.wait(60) and as_json({"error": "invalid_client"}, "401 No")
+    waiting = threading.Thread(target=slow.serve().sign_in, args=(slow.provider,))
+    ann = other.serve()
+    waiting.start()
+    until(lambda: slow.provider.count("/token"), "the slow provider has the request")
+    assert ann.sign_in(other.provider).status == 302 and ann.get().status == 200
+    release.set()
+    waiting.join()
+    slow.shows("check clientId and clientSecret")
+
     eve = site.serve()
     state = query_of(eve.get().headers["Location"])["state"]
 
@@ -268,20 +279,11 @@ def test_floods_and_a_slow_provider_stay_contained(site, nodes):
         until(lambda: 503 in list(pool.map(flood, range(100))), "the flood is limited", 30)
         rest = pool.map(flood, range(100))
         ann = site.visitor()
-        assert ann.sign_in(site.provider, X_Forwarded_For="198.51.100.1").status == 302 and ann.get().status == 200
+        # One address in 500 shares its counter with one of the flood.
+        assert any(ann.sign_in(site.provider, X_Forwarded_For=f"198.51.100.{i}").status == 302 for i in (1, 2))
+        assert ann.get().status == 200
         assert 503 in list(rest)
     assert site.provider.count("/.well-known/openid-configuration") == 1
-
-    slow, other, release = ProtectedHost(nodes), ProtectedHost(nodes), threading.Event()
-    slow.provider.answers["/token"] = lambda _: release.wait(60) and as_json({"error": "invalid_client"}, "401 No")
-    waiting = threading.Thread(target=slow.serve().sign_in, args=(slow.provider,))
-    ann = other.serve()
-    waiting.start()
-    until(lambda: slow.provider.count("/token"), "the slow provider has the request")
-    assert ann.sign_in(other.provider).status == 302 and ann.get().status == 200
-    release.set()
-    waiting.join()
-    slow.shows("check clientId and clientSecret")
 
 
 def test_discovery_errors_and_the_address_policy_show_in_the_status(site):
