@@ -7,7 +7,7 @@
 export const SPEC_ORDER = {
   Certificate: ["chain", "key", "ocsp", "also", "request"],
   Token: ["role", "namespace", "expires", "hash", "description"],
-  Namespace: ["quota", "description", "endpointPolicy", "cacheBytes"],
+  Namespace: ["grants", "quota", "description", "endpointPolicy", "cacheBytes"],
   Route: ["host", "path", "tls", "to", "rewrite", "redirect", "headers", "auth", "aliases", "pathType", "match", "priority", "mirrors", "upgrades", "sticky", "retries", "hashKey", "hsts", "allowFrom", "denyFrom", "shareHost", "clientAddress", "waf", "denyMethods", "skipInherited", "forwarded", "cors", "compression", "timeouts", "rateLimit", "limits", "rateLimits", "bufferChunkedRequests", "errorPages", "respond", "fallback", "interceptErrors", "errorBackend", "cache", "listeners", "accessLog", "captures", "tracing", "pathForm", "dropUnusualHeaders"],
   Policy: ["hosts", "route", "selector", "description", "priority", "enforced"],
   Listener: ["port", "protocol", "addresses", "namespaces", "defaultCertificate", "certificates", "proxyProtocol", "nonTls", "strictSni", "allowPeers", "denyPeers", "publicPort", "ipv6"],

@@ -865,6 +865,11 @@ const char *rule_grants(const struct field_change *change)
                : NULL;
 }
 
+const char *rule_further_grants(const struct field_change *change)
+{
+    return text_list_is_within(list_after(change), list_before(change)) ? NULL : "would grant more";
+}
+
 const char *rule_socket_grants(const struct field_change *change)
 {
     struct text_list before = list_before(change);

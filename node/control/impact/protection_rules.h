@@ -126,6 +126,7 @@ protection_rule rule_cors_origins;
 protection_rule rule_denial;
 protection_rule rule_denied_domains;
 protection_rule rule_denied_methods;
+protection_rule rule_further_grants;
 protection_rule rule_grants;
 protection_rule rule_hsts_age;
 protection_rule rule_issuers;

@@ -40,8 +40,8 @@ spec:
             description: "The desired configuration."
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - rule: "size(dyn(self)) <= (has(dyn(self).description)?1:0)+(has(dyn(self).endpointPolicy)?1:0)+(has(dyn(self).cacheBytes)?1:0)+(has(dyn(self).quota)?1:0)"
-              message: "has an unknown field; expected only cacheBytes, description, endpointPolicy, quota"
+            - rule: "size(dyn(self)) <= (has(dyn(self).description)?1:0)+(has(dyn(self).endpointPolicy)?1:0)+(has(dyn(self).cacheBytes)?1:0)+(has(dyn(self).quota)?1:0)+(has(dyn(self).grants)?1:0)"
+              message: "has an unknown field; expected only cacheBytes, description, endpointPolicy, grants, quota"
             properties:
               description: {"description": "Free text. Up to 4,096 bytes.", "type": "string"}
               endpointPolicy:
@@ -54,7 +54,7 @@ spec:
                 properties:
                   allow:
                     type: "array"
-                    description: "CIDRs that endpoints may be in. An entry `list:NAME` stands for an AddressList. Default: all. Up to 4,096 entries."
+                    description: "CIDRs that endpoints may be in. An entry `list:NAME` stands for an AddressList. Default: all, but tenants need a grant for local ones. Up to 4,096 entries."
                     items: {"type": "string"}
                     maxItems: 4096
                   deny:
@@ -86,6 +86,11 @@ spec:
                   ports: {"description": "Ports of TcpRoutes and UdpRoutes, counted for each address. Default: 1,024 for namespace tokens, and no limit for other users.", "x-kubernetes-int-or-string": true, "pattern": "^\\s*\\+?[0-9]*\\.?[0-9]+\\s*(?i:b|bytes?|[kmgt](b|ib?))?\\s*$", "minimum": 0}
                   storedBytes: {"description": "The size of all objects, in bytes. Default: 128 MiB for namespace tokens, and no limit for other users.", "x-kubernetes-int-or-string": true, "pattern": "^\\s*\\+?[0-9]*\\.?[0-9]+\\s*(?i:b|bytes?|[kmgt](b|ib?))?\\s*$", "minimum": 0}
                   patternBytes: {"description": "The estimated memory of compiled regular expressions, in bytes. Default: 256 MiB for namespace tokens, and no limit for other users.", "x-kubernetes-int-or-string": true, "pattern": "^\\s*\\+?[0-9]*\\.?[0-9]+\\s*(?i:b|bytes?|[kmgt](b|ib?))?\\s*$", "minimum": 0}
+              grants:
+                type: "array"
+                description: "What the namespace's tenants (docs/guides/security.md#grants) may use besides their own: hosts and wildcards, local networks, and endpoints with their port. Default: nothing. Up to 4,096 entries."
+                items: {"type": "string"}
+                maxItems: 4096
           status:
             type: "object"
             description: "Written by skein-kube."

@@ -327,7 +327,7 @@ spec:
                         - rule: "!self.matches('^([0-9]{1,6}(ms|s|m|h))+$') || duration(self) >= duration('1000ms') && duration(self) <= duration('2147483647ms')"
                           message: "expected 1s to 24d20h31m23s647ms"
                   forwarded:
-                    description: "How X-Forwarded-* and Forwarded are set: extended, replaced, only if absent, or never. `Trusted` extends those of trusted proxies, and replaces all others. Default: `Append`."
+                    description: "Whose forwarded headers (docs/reference/routing.md#trusted-proxies) reach the endpoint. Default: `Trusted`, so only those of trusted proxies."
                     type: "string"
                     enum: ["Append", "Replace", "IfNone", "Never", "Trusted"]
                   headers:
@@ -1167,7 +1167,7 @@ spec:
                           issuer: {"description": "The required `iss` claim. Prefer `issuers`. Default: any issuer. Up to 2,048 bytes.", "type": "string"}
                           audiences:
                             type: "array"
-                            description: "Values, one of which the `aud` claim must contain. Default: any audience. Up to 32 entries. Up to 2,048 bytes each."
+                            description: "Values, one of which the `aud` claim must contain, or `*` for any audience. Required, unless each of `issuers` has them. Up to 32 entries. Up to 2,048 bytes each."
                             items: {"type": "string"}
                             maxItems: 32
                           clockSkew:
@@ -1448,7 +1448,7 @@ spec:
                           logoutUrl: {"description": "The provider's logout URL, with any query that it needs. Default: the discovered `end_session_endpoint`.", "type": "string"}
                           emailDomains:
                             type: "array"
-                            description: "Domains, one of which the user's verified email address must have. Other users get 403. Default: any user. Up to 64 entries."
+                            description: "Domains, one of which the user's verified email address must have, or `*` for anyone. Other users get 403. Required without `require`. Up to 64 entries."
                             items: {"type": "string"}
                             maxItems: 64
                           refreshWithScope: {"description": "Whether each refresh sends `scope`. Default: only for Microsoft's issuers, if the client ID is a scope, or if the provider's error asks for it.", "type": "boolean"}
@@ -1827,7 +1827,7 @@ spec:
                             maxItems: 32
                           cookies:
                             type: "array"
-                            description: "Cookies whose values are part of the key. Default: none. Up to 32 entries."
+                            description: "Cookies whose values are part of the key. Default: a response to a request with cookies is stored only if it says that it is shared. Up to 32 entries."
                             items: {"type": "string"}
                             maxItems: 32
                           query:
@@ -1943,7 +1943,7 @@ spec:
                         maxItems: 16
                       headers:
                         type: "object"
-                        description: "Further request headers. Up to 20 entries."
+                        description: "Further request headers. The API hides the values of credentials, such as `Authorization`. Up to 20 entries."
                         additionalProperties: {"type": "string"}
                       interval:
                         description: "The time between probes. Default: 5s. Range: 100ms to 1d."

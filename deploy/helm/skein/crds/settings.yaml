@@ -291,7 +291,7 @@ spec:
                       namespace: {"description": "The namespace of the Backend, which must grant access to a route. Default: that of this object, or `default` in a Listener and in Settings.", "type": "string"}
                   http3: {"description": "Serves HTTP/3 on the UDP port of every HTTPS listener and advertises it with Alt-Svc. Default: false.", "type": "boolean"}
               forwarded:
-                description: "How X-Forwarded-* and Forwarded are set: extended, replaced, only if absent, or never. `Trusted` extends those of trusted proxies, and replaces all others. Default: `Append`."
+                description: "Whose forwarded headers (docs/reference/routing.md#trusted-proxies) reach the endpoint. Default: `Trusted`, so only those of trusted proxies."
                 type: "string"
                 enum: ["Append", "Replace", "IfNone", "Never", "Trusted"]
               trustedProxies:
@@ -785,7 +785,7 @@ spec:
                     maxItems: 16
                   headers:
                     type: "object"
-                    description: "Further request headers. Up to 20 entries."
+                    description: "Further request headers. The API hides the values of credentials, such as `Authorization`. Up to 20 entries."
                     additionalProperties: {"type": "string"}
                   interval:
                     description: "The time between probes. Default: 5s. Range: 100ms to 1d."
@@ -965,10 +965,10 @@ spec:
                     maxItems: 256
                   deniedDomains:
                     type: "array"
-                    description: "Domains. These and their subdomains are never admitted as hosts. Default: none. Up to 256 entries."
+                    description: "Domains. These and their subdomains are never admitted as hosts, and no wildcard serves them. Default: none. Up to 256 entries."
                     items: {"type": "string"}
                     maxItems: 256
-                  wildcardOwnsSubdomains: {"description": "The namespace of a wildcard host also owns the exact hosts below it that are claimed later.", "type": "boolean"}
+                  wildcardOwnsSubdomains: {"description": "The namespace of a wildcard host also owns the exact hosts below it that are claimed later. Default: only tenants cannot add such a host.", "type": "boolean"}
               acme:
                 description: "The CA for routes with `tls.acme`. Setting it accepts the CA's terms of service. Default: none."
                 type: "object"
@@ -1300,7 +1300,7 @@ spec:
                 properties:
                   allow:
                     type: "array"
-                    description: "CIDRs that endpoints may be in. An entry `list:NAME` stands for an AddressList. Default: all. Up to 4,096 entries."
+                    description: "CIDRs that endpoints may be in. An entry `list:NAME` stands for an AddressList. Default: all, but tenants need a grant for local ones. Up to 4,096 entries."
                     items: {"type": "string"}
                     maxItems: 4096
                   deny:
