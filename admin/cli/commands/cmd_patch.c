@@ -151,6 +151,49 @@ static int apply_merged(struct cli *cli, const json_t *before, const json_t *pat
     return code;
 }
 
+/* `stored` is the issuer that the patch replaces or changes, or NULL. */
+static void limit_issuer(struct cli *cli, const char *name, json_t *issuer, const json_t *stored)
+{
+    if (!json_is_object(issuer) || json_object_get(issuer, "namespaces") != NULL ||
+        stored != NULL) {
+        return;
+    }
+    json_object_set_new(issuer, "namespaces", json_pack("[s]", cli_namespace(cli)));
+    fprintf(cli->err,
+            "note: only the namespace %s may use %s; list others in its `namespaces`, or write [] "
+            "for all\n",
+            cli_namespace(cli), name);
+}
+
+static const json_t *find_provider(const json_t *providers, const char *name)
+{
+    for (size_t i = 0; i < json_array_size(providers); i++) {
+        if (text_at_is(json_array_get(providers, i), "name", name)) {
+            return json_array_get(providers, i);
+        }
+    }
+    return NULL;
+}
+
+/* These issuers vouch for a name without asking who serves it, so a new one is not for all tenants.
+ * A patch replaces the list of providers, and a provider that it repeats keeps its limit. */
+static void limit_new_issuers(struct cli *cli, const json_t *before, json_t *patch)
+{
+    limit_issuer(cli, "the cluster CA", value_at(patch, "spec.clusterCa"),
+                 value_at(before, "spec.clusterCa"));
+    const json_t *providers = value_at(patch, "spec.acme.dns");
+    for (size_t i = 0; i < json_array_size(providers); i++) {
+        json_t *provider = json_array_get(providers, i);
+        const json_t *stored =
+            find_provider(value_at(before, "spec.acme.dns"), text_at(provider, "name"));
+        limit_issuer(cli, "the new DNS provider", provider, stored);
+        json_t *limit = value_at(stored, "namespaces");
+        if (limit != NULL && json_object_get(provider, "namespaces") == NULL) {
+            json_object_set(provider, "namespaces", limit);
+        }
+    }
+}
+
 int cmd_patch(struct cli *cli)
 {
     const struct kind *kind = change_kind(cli);
@@ -163,6 +206,9 @@ int cmd_patch(struct cli *cli)
         code = CLI_REFUSED;
     }
     code = code == CLI_OK ? change_fetch(cli, kind, cli->args.words[2], &before) : code;
+    if (code == CLI_OK && kind == kind_by_name("Settings")) {
+        limit_new_issuers(cli, before, patch);
+    }
     if (code == CLI_OK) {
         bool is_plain = value_at(before, "metadata.resourceVersion") != NULL &&
                         !json_is_string(value_at(patch, "metadata.resourceVersion"));
