@@ -51,7 +51,8 @@ def main():
     check_interfaces(tree)
     pytest = [sys.executable, "-m", "pytest", "-q", "-rfEsx", "-p", "known_differences", "-p", "upgrade_steps",
               "tests/process", "--ignore", "tests/process/importers", *sys.argv[1:]]
-    env = {"SKEIN_TEST_SLOW": "3", **os.environ, "SKEIN_BIN": BIN, "PYTHONPATH": f"{HERE}:{tree}/tests"}
+    env = {"SKEIN_TEST_SLOW": "3", **os.environ, "SKEIN_BIN": BIN, "PYTHONPATH": f"{HERE}:{tree}/tests",
+           "SKEIN_CONFINEMENT_LANDLOCK": "false"}  # as for the data folders of that release
     env.pop("SKEIN_LONG", None)
     codes = {subprocess.run([*pytest, *selection], cwd=tree, env=env, check=False).returncode for selection in (
         ["-m", f"not alone and {CURRENT}", "-n", str(len(os.sched_getaffinity(0)) + 3), "--dist", "loadfile"],

@@ -93,6 +93,7 @@ coverage() {
     find build/cov -name '*.gcda' -delete
     (
         unset SKEIN_LONG SKEIN_PASSED
+        export SKEIN_CONFINEMENT_WRITE_PATHS=$PWD/build/cov # a node writes its counts under Landlock
         unit cov -E '^(sim_(mutant|larger)|bench)'
         parallel tests/process -m 'not alone'
         pytest tests/process -m alone

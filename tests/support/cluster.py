@@ -135,6 +135,8 @@ class Node:
         assert not self.is_running(), f"{self.name} runs already"
         environ = self.environment()
         environ.update(env or {})
+        if "LD_PRELOAD" in (env or {}):  # such a library uses files that Landlock would refuse
+            environ.setdefault("SKEIN_CONFINEMENT_WRITE_PATHS", f"{os.path.dirname(self.folder)}/..,/dev/shm")
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 [self.program, *self.arguments(join), *extra],

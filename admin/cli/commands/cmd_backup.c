@@ -6,6 +6,7 @@
 #include "admin/cli/commands/commands.h"
 #include "node/base/atomic_file.h"
 #include "node/base/mem.h"
+#include "node/control/config/data_folder.h"
 #include "store/store.h"
 
 #include <errno.h>
@@ -183,12 +184,16 @@ int cmd_restore(struct cli *cli)
         restore_key_end(&check);
         return code;
     }
+    bool is_new = !data_folder_has_database(dir);
     int rc =
         store_restore(dir, file, (cli->args.given & OPTION_ISOLATED) != 0, &check, &restored, &err);
     restore_key_end(&check);
     if (rc != RC_OK) {
         return cli_fail(cli, CLI_REFUSED, "%s%s; nothing was replaced", err.text,
                         rc == RC_BUSY ? ": stop that node first" : "");
+    }
+    if (is_new && data_folder_mark_new(dir) != 0) {
+        fputs("warning: cannot mark the new data folder; set confinement.landlock\n", cli->err);
     }
     fprintf(cli->out, "Restored %s with %llu entries from %s.\n", dir,
             (unsigned long long)restored.entries, file);

@@ -79,8 +79,9 @@ node:
   # The pod label that gives each node its label `zone`. Kubernetes 1.35 and later copy it from the machine.
   # A pod without it has no zone, and "" turns this off.
   zoneLabel: topology.kubernetes.io/zone
-  # Limit the files that a node can open; see docs/guides/confinement.md.
-  landlock: false
+  # Limit the files that a node can open; see docs/guides/confinement.md. Without a value, it is on
+  # unless 0.6 has made the pod's data folder.
+  landlock: null
   # Settings of skeind by their full names, for example {log.access: stdout}. They override the chart's.
   settings: {}
   # If routes use the response cache, add its size (Settings cache.sizeBytes, 256Mi by default) and a fifth of it.

@@ -11,6 +11,7 @@
 #include "node/base/mem.h"
 #include "node/base/paths.h"
 #include "node/base/user_text.h"
+#include "node/control/config/data_folder.h"
 #include "node/control/config/settings_table.h"
 #include "node/net/log_socket.h"
 #include "proto/codec/near.h"
@@ -461,6 +462,7 @@ static int load_all(int argc, char **argv, struct settings *settings, struct err
     if (settings->dev) {
         load_dev_defaults(settings);
     }
+    MEM_FREE(settings->landlock); /* its default depends on the data folder */
     const char *path = config_path(argc, argv);
     settings->config_path = path;
     struct file_load load = {.settings = settings, .file = path};
@@ -470,6 +472,10 @@ static int load_all(int argc, char **argv, struct settings *settings, struct err
     }
     if (rc == RC_OK) {
         rc = load_flags(argc, argv, settings, err);
+    }
+    if (settings->landlock == NULL) {
+        settings->landlock =
+            mem_strdup(data_folder_has_landlock(settings->data_dir) ? "true" : "false");
     }
     return rc != RC_OK ? rc : check_file(&load, err);
 }

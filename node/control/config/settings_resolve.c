@@ -10,6 +10,7 @@
 #include "node/base/ascii.h"
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
+#include "node/control/config/data_folder.h"
 #include "node/net/socket_endpoint.h"
 #include "proto/validate/acme_dns.h"
 
@@ -509,8 +510,5 @@ int settings_resolve(const struct settings *settings, struct settings_resolved *
 
 bool settings_has_database(const struct settings *settings)
 {
-    char *path = mem_printf("%s/skein.db", settings->data_dir);
-    bool exists = access(path, F_OK) == 0;
-    mem_free(path);
-    return exists;
+    return data_folder_has_database(settings->data_dir);
 }

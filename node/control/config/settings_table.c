@@ -143,9 +143,10 @@ const struct setting settings_table[] = {
     {"outbound.noProxy", SETTING_LIST, FIELD(outbound_no_proxy), "", NULL,
      "Hosts that the node contacts without `outbound.proxy`. A domain includes the names below it, "
      "and an address or CIDR matches URLs that contain an IP address."},
-    {"confinement.landlock", SETTING_SWITCH, FIELD(landlock), "false", NULL,
+    {"confinement.landlock", SETTING_SWITCH, FIELD(landlock), "true", NULL,
      "Limit the node to the files that its settings name and those of the system that it needs. "
-     "A kernel without Landlock still serves."},
+     "A kernel without Landlock still serves. For a data folder that 0.6 or earlier has made, the "
+     "default is `false`."},
     {"confinement.readPaths", SETTING_LIST, FIELD(landlock_read_paths), "", NULL,
      "Further files and folders that the node may read under Landlock, as absolute paths."},
     {"confinement.writePaths", SETTING_LIST, FIELD(landlock_write_paths), "", NULL,

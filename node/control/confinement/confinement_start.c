@@ -3,9 +3,11 @@
  */
 #include "node/control/confinement/confinement.h"
 
+#include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/paths.h"
 #include "node/confine/confine.h"
+#include "node/control/config/data_folder.h"
 #include "node/control/config/settings.h"
 #include "node/net/log_socket.h"
 #include "node/net/socket_endpoint.h"
@@ -95,6 +97,11 @@ void confinement_enter(const struct settings *settings)
     limit_socket_endpoints(settings);
     if (!has_tried_drop) {
         (void)confinement_drop_capabilities(settings); /* the status shows what remains */
+    }
+    int error = settings_has_database(settings) ? 0 : data_folder_mark_new(settings->data_dir);
+    if (error != 0) {
+        log_warn("cannot mark the new data folder", "folder=%s reason=\"%s\" next=\"%s\"",
+                 settings->data_dir, strerror(error), "set confinement.landlock");
     }
     if (strcmp(settings->landlock, "true") == 0) {
         struct confine_plan plan = plan_of(settings);

@@ -91,7 +91,7 @@ def test_a_worker_cannot_make_the_forbidden_calls(node, folder, start):
     assert (status["CapInh"] | status["CapAmb"]) & ~BIND == 0
     assert start is not as_root or status["CapBnd"] == BIND
     expected = {"capabilities": ["CAP_NET_BIND_SERVICE"], "root": start is as_root, "noNewPrivileges": True,
-                "systemCallFilter": "on", "landlock": "off"}
+                "systemCallFilter": "on", "landlock": "on"}
     assert {key: value for key, value in shown(node).items() if key != "keeper"} == expected
 
 
@@ -118,8 +118,8 @@ def test_a_binary_that_the_node_can_replace_is_reported(node, folder, owned):
 
 def test_skeinctl_shows_every_node(make_cluster):
     cluster = make_cluster(2, workers=1)
-    cluster[0].start()
-    cluster.restart(cluster[1], env={"SKEIN_CONFINEMENT_LANDLOCK": "true"})
+    cluster[0].start(env={"SKEIN_CONFINEMENT_LANDLOCK": "false"})
+    cluster.restart(cluster[1])
     cluster.wait_ready()
     assert (shown(cluster[0])["landlock"], shown(cluster[0], "r2")["landlock"]) == ("off", "on")
     rows = [line.split()[:6] for line in cluster[0].ctl("cluster", "confinement").stdout.splitlines()]

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from support import confinement, x509
+from support import confinement, releases, x509
 from support.api import apply, backend, route
-from support.cluster import run_skeind
+from support.cluster import SKEIND, run_skeind, skeinctl
 from support.confinement import calls, shown, wrap
 from support.crashes import EchoOrigin, status_of
 from support.ports import free_port
@@ -210,3 +210,32 @@ def test_a_shortage_does_not_turn_landlock_off(node):
     start(node)
     until(lambda: node.process.poll() is not None, "the start fails")
     assert node.process.returncode == 1 and "cannot apply Landlock" in node.log()
+
+
+def restarted(node, *extra):
+    """The state of Landlock in a run with these flags."""
+    node.start(extra=extra).wait_ready()
+    state = shown(node)["landlock"]
+    node.stop()
+    return state
+
+
+@pytest.mark.parametrize("first", [(), ("--confinement.landlock", "false")])
+def test_a_new_data_folder_has_landlock_unless_the_setting_says_otherwise(node, first):
+    assert [restarted(node, *first), restarted(node)] == ["off" if first else "on", "on"]
+
+
+@pytest.mark.latest_release
+def test_a_folder_of_the_release_stays_without_landlock_and_its_restored_backup_has_it(node, tmp_path):
+    node.program = releases.skeind_of(releases.LATEST)
+    assert restarted(node) == "off"
+    node.program = SKEIND
+    assert [restarted(node), restarted(node, "--confinement.landlock", "true"), restarted(node)] == ["off", "on", "off"]
+    node.start().wait_ready()
+    assert node.ctl("backup", str(tmp_path / "backup")).returncode == 0
+    node.stop()
+    for folder, wanted in ((node.data, "off"), (str(tmp_path / "new"), "on")):
+        result = skeinctl("restore", str(tmp_path / "backup"), "--data-dir", folder, "--key-file", node.key)
+        assert result.returncode == 0, result.stderr
+        node.data = folder
+        assert restarted(node) == wanted

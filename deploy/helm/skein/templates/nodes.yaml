@@ -130,9 +130,8 @@ spec:
             {{- with .Values.node.zoneLabel }}
             - {name: NODE_ZONE, valueFrom: {fieldRef: {fieldPath: {{ printf "metadata.labels['%s']" . | quote }}}}}
             {{- end }}
-            {{- if .Values.node.landlock }}
-            {{- /* A variable, because an image of 0.5 would refuse the flag. */}}
-            - {name: SKEIN_CONFINEMENT_LANDLOCK, value: "true"}
+            {{- if kindIs "bool" .Values.node.landlock }}
+            - {name: SKEIN_CONFINEMENT_LANDLOCK, value: {{ .Values.node.landlock | quote }}}
             {{- end }}
             - {name: SKEIN_SERVER, value: "unix:///var/lib/skein/admin.sock"}
           {{- /* On the host network, declared ports would keep the scheduler from starting a second pod. */}}
