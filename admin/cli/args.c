@@ -235,6 +235,9 @@ static const struct option_row {
      "How long to wait for the requests and connections of the old endpoints. Default: `1m`."},
     {OPTION_VIRTUAL_ADDRESS, 0, "--virtual-address", "ADDRESS", AT(virtual_address),
      "With `--start`, create the VirtualAddress `front` with this unused IP address."},
+    {OPTION_VIRTUAL_NETWORKS, 0, "--virtual-networks", "CIDRS", AT(virtual_networks),
+     "Networks from which the node may take virtual addresses, with commas between them, besides "
+     "the subnets of its advertised and its default interface."},
     {OPTION_SHARED, 0, "--shared", NULL, 0,
      "Give the virtual address `mode: Shared`, so that all nodes serve its clients."},
     {OPTION_ADMIN_TOKEN_FILE, 0, "--admin-token-file", "FILE", AT(admin_token_file),

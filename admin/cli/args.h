@@ -150,6 +150,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_START            OPTION_BIT(124)
 #define OPTION_CHECK            OPTION_BIT(125)
 #define OPTION_VIRTUAL_ADDRESS  OPTION_BIT(126)
+#define OPTION_VIRTUAL_NETWORKS OPTION_BIT(102)
 #define OPTION_ADMIN_TOKEN_FILE OPTION_BIT(127)
 
 #define OPTION_HEALTH_CHECK OPTION_BIT(115)
@@ -242,6 +243,7 @@ struct args {
     const char *monitoring_listen;
     const char *profile;
     const char *virtual_address;
+    const char *virtual_networks;
     const char *admin_token_file;
     const char *key_file;
     const char *config_dir;

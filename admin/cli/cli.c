@@ -34,7 +34,7 @@ enum { PATH_BYTES_MAX = 16 * 1024 }; /* more than a node accepts, so it refuses 
 #define OPTIONS_SETUP                                                                              \
     (OPTION_NAME | OPTION_ADVERTISE | OPTION_KEY_FILE | OPTION_CONFIG_DIR | OPTION_DATA_DIR |      \
      OPTION_ADMIN_LISTEN | OPTION_MONITORING_LISTEN | OPTION_PROFILE | OPTION_START |              \
-     OPTION_TIMEOUT)
+     OPTION_TIMEOUT | OPTION_VIRTUAL_NETWORKS)
 
 const struct command commands[] = {
     {"expose", HELP_CORE, "HOST [ADDRESS...]", "Route a host to one or more endpoints.",

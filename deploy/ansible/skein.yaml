@@ -109,6 +109,7 @@
       --advertise: "{{ skein_advertise | default('') }}"
       --admin-listen: "{{ skein_admin_listen | default('') }}"
       --monitoring-listen: "{{ skein_monitoring_listen | default('') }}"
+      --virtual-networks: "{{ (skein_virtual_address | default('')).partition('/')[0] }}"
     skein_arguments: "{{ skein_options.items() | selectattr('1') | map('join', '=') | list }}"
   tasks:
     - name: Report options that an existing node lacks

@@ -27,6 +27,7 @@ services:
       SKEIN_ADMIN_LISTEN: ${ADDRESS}:7980
       SKEIN_ADMIN_TLS_SHARED: "true"
       SKEIN_CONFINEMENT_LANDLOCK: "true"
+      SKEIN_VIRTUAL_ADDRESSES_NETWORKS: ${VIRTUAL_NETWORKS:-}
     volumes:
       - data:/var/lib/skein
       - {type: bind, source: ./cluster.key, target: /etc/skein/cluster.key, read_only: true, bind: {create_host_path: false}}

@@ -27,10 +27,11 @@ cluster:
   adaptiveWindow: 1m                # the period over which their traffic is measured
   keyFile: /etc/skein/cluster.key   # the same on every node: skeinctl keygen --out cluster.key
 
-# For a cloud, whose API must move the address (docs/guides/networks.md).
-# virtualAddresses:
-#   command: [/etc/skein/move-address]   # gets gain or loss, the name, the address and the term
-#   commandTimeout: 30s
+virtualAddresses:
+  networks: [10.0.0.96/28]          # the node takes no virtual address outside these
+  # For a cloud, whose API must move the address (docs/guides/networks.md):
+  # command: [/etc/skein/move-address]   # gets gain or loss, the name, the address and the term
+  # commandTimeout: 30s
 
 # For DNS-01 with a hosted DNS service (docs/guides/acme-dns.md).
 # acme:

@@ -5,6 +5,9 @@
 
 #include <string.h>
 
+#define CURE                                                                                       \
+    "on each node, as in /etc/skein/skein.yaml, and restart the node or upgrade it in place"
+
 static bool is_global_unicast(const struct addr *address)
 {
     if (address->sa.sa_family == AF_INET6) {
@@ -34,8 +37,9 @@ int address_policy_check(const struct address_policy *policy, const struct addr 
     if (policy->network_count == 0) {
         return RC_OK;
     }
-    return err_set(err, RC_AUTH,
-                   "the node setting virtualAddresses.networks does not include the address");
+    return err_set(
+        err, RC_AUTH,
+        "the node setting virtualAddresses.networks does not include the address; add it " CURE);
 }
 
 int address_policy_check_interface(const struct address_policy *policy, const char *name,
@@ -49,6 +53,7 @@ int address_policy_check_interface(const struct address_policy *policy, const ch
     if (policy->interface_count == 0) {
         return RC_OK;
     }
-    return err_set(err, RC_AUTH, "the node setting virtualAddresses.interfaces does not list %s",
+    return err_set(err, RC_AUTH,
+                   "the node setting virtualAddresses.interfaces does not list %s; add it " CURE,
                    name);
 }

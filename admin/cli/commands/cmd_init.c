@@ -285,6 +285,10 @@ static int format_settings(struct node_setup *setup, const char *key_path)
     if (settings == NULL) {
         return cli_fail(setup->cli, CLI_USAGE, "a path is not valid UTF-8");
     }
+    if (setup->networks != NULL) {
+        (void)json_object_set(value_child(settings, "virtualAddresses"), "networks",
+                              setup->networks);
+    }
     if (addr_port(&setup->admin) != 0) {
         (void)json_object_set_new(settings, "admin",
                                   json_pack("{s:s, s:{s:b}}", "listen",
@@ -304,6 +308,18 @@ static int format_settings(struct node_setup *setup, const char *key_path)
     return CLI_OK;
 }
 
+/* The machine's addresses may have changed since the earlier run, and so may the file's list. */
+static void keep_networks(struct node_setup *setup, const struct buf *text)
+{
+    json_t *settings = NULL;
+    struct err_info err = {0};
+    if (text->len > 0 && yaml_parse_one(text->data, text->len, &settings, NULL, &err) == RC_OK) {
+        json_decref(setup->networks);
+        setup->networks = json_incref(value_at(settings, "virtualAddresses.networks"));
+        json_decref(settings);
+    }
+}
+
 /* --start continues where the same command has stopped, and refuses files that differ. */
 static int find_earlier_run(struct node_setup *setup)
 {
@@ -316,6 +332,9 @@ static int find_earlier_run(struct node_setup *setup)
     struct buf text;
     struct key_ring ring = {0};
     int code = cli_read_file(cli, settings_path, SETTINGS_BYTES_MAX, &text);
+    if (cli->args.virtual_networks == NULL) {
+        keep_networks(setup, &text);
+    }
     code = code != CLI_OK ? code : format_settings(setup, key_path);
     bool has_same_settings =
         code == CLI_OK && text.len > 0 && strcmp(text.data, setup->settings.data) == 0;
@@ -478,6 +497,11 @@ static void print_join_command(const struct node_setup *setup)
     if (setup->cli->args.profile != NULL) {
         fprintf(out, " --profile %s", setup->cli->args.profile);
     }
+    size_t count = json_array_size(setup->named_networks);
+    for (size_t i = 0; i < count; i++) {
+        fprintf(out, "%s%s", i == 0 ? " --virtual-networks " : ",",
+                text_of(json_array_get(setup->named_networks, i)));
+    }
     fputs("\nIt asks for the cluster key, which this command shows here:\n  sudo skeinctl key show",
           out);
     if (setup->cli->args.config_dir != NULL) {
@@ -527,15 +551,18 @@ static int print_next_steps(struct node_setup *setup)
 int cmd_init(struct cli *cli)
 {
     static int (*const steps[])(struct node_setup *) = {
-        read_start,        read_name,     read_profile, read_peers,       read_advertise,
-        read_admin_ports,  check_service, read_key,     find_earlier_run, setup_check_machine,
-        setup_check_peers, write_files,   setup_start,  print_next_steps,
+        read_start,     read_name,        read_profile,          read_peers,
+        read_advertise, read_admin_ports, setup_choose_networks, check_service,
+        read_key,       find_earlier_run, setup_check_machine,   setup_check_peers,
+        write_files,    setup_start,      print_next_steps,
     };
     struct node_setup setup = {.cli = cli,
                                .joins = cli->args.word_count > 1,
                                .starts = (cli->args.given & OPTION_START) != 0,
                                .timeout_ms = START_TIMEOUT_MS,
-                               .peers = json_array()};
+                               .peers = json_array(),
+                               .networks = json_array(),
+                               .named_networks = json_array()};
     bool only_checks = (cli->args.given & OPTION_CHECK) != 0;
     int code = CLI_OK;
     buf_init(&setup.settings, SETTINGS_BYTES_MAX);
@@ -547,6 +574,8 @@ int cmd_init(struct cli *cli)
     }
     key_ring_wipe(&setup.ring);
     json_decref(setup.peers);
+    json_decref(setup.networks);
+    json_decref(setup.named_networks);
     buf_deinit(&setup.settings);
     mem_free(setup.key_path);
     mem_free(setup.settings_path);

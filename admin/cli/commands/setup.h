@@ -22,6 +22,8 @@ struct node_setup {
     char virtual_address[VIRTUAL_ADDRESS_MAX]; /* "": none */
     uint64_t timeout_ms;
     json_t *peers;
+    json_t *networks;       /* for virtualAddresses.networks; NULL leaves the setting out */
+    json_t *named_networks; /* those that the next node cannot find by itself */
     struct key_ring ring;
     const struct group *group; /* of the service; NULL if only this user can read the key */
     char *key_path;
@@ -36,6 +38,9 @@ int setup_check_peers(struct node_setup *setup);
 int setup_check_members(struct node_setup *setup);
 /* The first peer's address, or an unset one. Only --start resolves a name. */
 struct addr setup_first_peer(const struct node_setup *setup);
+
+/* setup_networks.c */
+int setup_choose_networks(struct node_setup *setup);
 
 /* setup_start.c */
 int setup_start(struct node_setup *setup);

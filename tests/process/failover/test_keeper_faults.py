@@ -262,6 +262,7 @@ def test_only_the_keeper_has_the_capabilities_and_it_keeps_to_the_settings(fleet
         put(node, name, spec)
         until(lambda name=name, setting=setting: f"virtualAddresses.{setting}" in node.ctl("describe", "vip", name),
               f"the status of {name} names the setting", 10, 0.2)
+        assert "add it on each node" in node.ctl("vip", "list")
     assert not any(f"10.77.0.{number}/" in fleet.run(node.ns, ["ip", "address"]) for number in (51, 52, 60))
 
 
