@@ -505,6 +505,19 @@ static void observe_content(struct ledger *ledger, struct entry *entry, const js
     json_decref(options);
 }
 
+/* Nodes keep the grants that their upgrade has recorded in a Namespace, also through a write
+ * without them. Removes those, and returns false if nothing else is left of the object. */
+static bool forget_kept_grants(json_t *object)
+{
+    json_t *annotations = value_at(object, "metadata.annotations");
+    if (json_object_del(annotations, "skein.dev/kept-from") != 0) {
+        return true;
+    }
+    json_object_del(value_at(object, "spec"), "grants");
+    return json_object_size(annotations) > 0 || json_object_size(value_at(object, "spec")) > 0 ||
+           json_object_size(value_at(object, "metadata.labels")) > 0;
+}
+
 void ledger_observe(struct ledger *ledger, json_t *object, bool exists, uint64_t now)
 {
     const struct kind *kind = kind_by_name(text_at(object, "kind"));
@@ -523,6 +536,9 @@ void ledger_observe(struct ledger *ledger, json_t *object, bool exists, uint64_t
     }
     if (!ledger_manages(ledger, kind)) {
         return;
+    }
+    if (exists && is_named(kind, "Namespace")) {
+        exists = forget_kept_grants(object);
     }
     struct entry *entry = entry_of(ledger, kind, object);
     json_t *owner = json_object_get(value_at(object, "metadata.labels"), OWNER_LABEL);

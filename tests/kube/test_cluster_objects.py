@@ -162,3 +162,19 @@ def test_a_warning_about_settings_becomes_an_event_and_a_condition(site, tmp_pat
     until(lambda: not is_reported(), "the condition no longer names the Certificate", 60)
     assert ctl("delete", "certificate", "absent").returncode == 0
     until(is_reported, "the condition names it again", 60)
+
+
+def test_a_namespace_keeps_the_grants_of_an_upgrade(site):
+    """The upgrade creates such an object for a namespace that has none, and the controller may need it later."""
+    for name in (site.other, "unused"):
+        site.tier[0].api.write("PUT", f"/v1/namespaces/{name}", {
+            "metadata": {"annotations": {"skein.dev/kept-from": "0.6"}}, "spec": {"grants": ["127.0.0.1:3000"]}},
+            expect=(200, 201))
+    site.apply(ingress(site.other, "web", "other.test", "p3"))
+    site.expect({"other.test/": "p3"})
+    until(lambda: stored(site, "namespaces", site.other)["metadata"].get("labels", {}).get("team"), "it has labels", 30)
+    site.tier.controller.wait_synced()
+    restart(site)
+    assert site.tier.controller.metric("object_writes_total") == 0
+    for name in (site.other, "unused"):
+        assert stored(site, "namespaces", name)["spec"] == {"grants": ["127.0.0.1:3000"]}
