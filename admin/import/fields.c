@@ -111,10 +111,13 @@ static json_t *with_scope(json_t *limit)
     return copy;
 }
 
-void import_state_scopes(json_t *document)
+void import_state_meaning(json_t *document)
 {
     json_t *spec =
         value_at(document, text_at_is(document, "kind", "Policy") ? "spec.route" : "spec");
+    if (json_is_true(value_at(spec, "proxyProtocol")) && value_at(spec, "allowPeers") == NULL) {
+        put(spec, "allowPeers", json_pack("[ss]", "0.0.0.0/0", "::/0"));
+    }
     if (value_at(spec, "rateLimit") != NULL) {
         put(spec, "rateLimit", with_scope(value_at(spec, "rateLimit")));
     }

@@ -25,9 +25,9 @@ json_t *import_clamp_duration(struct import *import, enum import_kind kind,
                               struct import_place place, const char *what, long long ms,
                               long long least, long long most);
 
-/* Gives `scope: Node` to the rates of a route's or Policy's document that have no scope. Other
- * routers count in each instance, whereas a new limit of Skein counts in the whole cluster. */
-void import_state_scopes(json_t *document);
+/* Spells out what other routers mean by default, and Skein does not. They count a rate in each
+ * instance, which is `scope: Node`, and take a PROXY header from any peer. */
+void import_state_meaning(json_t *document);
 
 json_t *import_duration(long long ms);
 long import_milliseconds(const json_t *duration); /* 0 for NULL */

@@ -171,7 +171,7 @@ void import_finish(struct import *import)
     arrange(import);
     /* Only now, so that the names of Policies do not depend on it. */
     for (size_t i = 0; i < json_array_size(import->objects); i++) {
-        import_state_scopes(json_array_get(import->objects, i));
+        import_state_meaning(json_array_get(import->objects, i));
     }
     mark_incomplete(import);
     const char *needs = list_needs(import);

@@ -8,6 +8,7 @@
 #include "node/base/log.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
+#include "proto/compat/features.h"
 
 #include <malloc.h>
 #include <signal.h>
@@ -20,6 +21,7 @@ struct controller {
     struct kube *model;
     struct plugin *plugin; /* may be NULL */
     struct sources *sources;
+    struct schemas schemas;
     struct addresses addresses;
     struct gateway_services services;
     struct ledger ledger;
@@ -30,7 +32,7 @@ struct controller {
     struct reports reports;
     struct lease lease;
     struct probes *probes;
-    bool leads, has_shards;
+    bool leads, has_shards, has_hash_key;
     bool knows_shards; /* as last told to the model */
     bool is_active;    /* it leads, and has compared every object in this session with a node */
     uint64_t maintain_ms, clean_ms, retry_ms, round_ms;
@@ -140,7 +142,9 @@ static void translate(struct controller *self)
         kube_model_set_nodes(self->model, settings_have_own_proxies(&self->tier),
                              self->tier.lacks_proxy_protocol);
         kube_model_set_timeouts(self->model, value_at(self->tier.settings, "spec.timeouts"));
-        kube_model_set_forwarded(self->model, value_at(self->tier.settings, "spec"));
+        const char *oldest = self->ledger.oldest_version;
+        kube_model_set_forwarded(self->model, self->tier.settings,
+                                 oldest != NULL && version_is_older(oldest, "0.7"));
     }
     kube_model_pause_status(self->model, self->addresses.options->no_status ||
                                              self->ledger.inputs.lacks_policies);
@@ -277,7 +281,13 @@ static void step(struct controller *self)
     self->ledger.inputs = sources_inputs(self->sources);
     /* The first translation needs the Shards. Later ones keep memory bounded during an outage. */
     self->has_shards |= self->tier.state == TIER_READY;
-    if (self->ledger.inputs.complete && self->has_shards &&
+    bool has_defaults = schemas_step(&self->schemas, now);
+    if (!self->has_hash_key && self->lease.hash_key != NULL) {
+        ledger_set_hash_key(&self->ledger, self->lease.hash_key);
+        self->has_hash_key = true;
+    }
+    bool can_translate = self->has_shards && has_defaults && self->has_hash_key;
+    if (self->ledger.inputs.complete && can_translate &&
         now >= self->ledger.inputs.gathers_until_ms) {
         begin_round(self);
     }
@@ -360,6 +370,19 @@ static void on_progress(void *arg)
     self->progress_ms = time_mono_ms() + TICK_MS;
 }
 
+/* Without a credential, the replicas share a random key through their Lease. */
+static void choose_hash_key(struct controller *self, const struct options *options)
+{
+    const char *file = options->token_file != NULL ? options->token_file : options->key;
+    char *credential = file != NULL ? read_text_file(file) : NULL;
+    self->has_hash_key = credential != NULL && *credential != '\0';
+    self->lease.keeps_hash_key = !self->has_hash_key;
+    if (self->has_hash_key) {
+        ledger_set_hash_key(&self->ledger, credential);
+    }
+    mem_free(credential);
+}
+
 void controller_run(const struct options *options, const struct remote *api,
                     const struct remote *nodes, struct probes *probes)
 {
@@ -384,16 +407,14 @@ void controller_run(const struct options *options, const struct remote *api,
     self.stored.model = self.settings.model = self.model;
     services_init(&self.services, &options->model, api);
     self.sources = sources_new(options, api, self.model, &self.addresses, &self.services);
+    schemas_init(&self.schemas, api, self.model);
     ledger_init(&self.ledger, options->model.managed_by, sources_kind_bit);
-    const char *credential_file = options->token_file != NULL ? options->token_file : options->key;
-    char *credential = credential_file != NULL ? read_text_file(credential_file) : NULL;
-    ledger_set_hash_key(&self.ledger, credential != NULL ? credential : "");
-    mem_free(credential);
     reports_init(&self.reports, api, self.sources, self.model);
     if (options->namespaces.count > 0) {
         self.reports.event_namespace = options->model.own_namespace;
     }
     lease_init(&self.lease, options, api);
+    choose_hash_key(&self, options);
     log_info("started", "version=%s kubernetes=%s lease=%s/%s", SKEIN_VERSION, api->url,
              self.lease.collection, self.lease.name);
     while (!stopping) {
@@ -409,6 +430,7 @@ void controller_run(const struct options *options, const struct remote *api,
     json_decref(self.stored.holdings);
     reports_deinit(&self.reports);
     services_deinit(&self.services);
+    schemas_deinit(&self.schemas);
     sources_free(self.sources);
     lease_deinit(&self.lease);
     ledger_deinit(&self.ledger);

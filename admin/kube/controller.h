@@ -64,7 +64,9 @@ struct lease {
     struct transfer transfer;
     json_t *record; /* as last seen */
     bool is_writing, has_logged;
-    bool repeats_write; /* the server throttled the last write */
+    bool keeps_hash_key; /* set after lease_init: the Lease stores a random key for the ledger */
+    char *hash_key;      /* the first that was read or stored; NULL until then */
+    bool repeats_write;  /* the server throttled the last write */
     uint64_t changed_ms, sent_ms, due_ms;
     uint64_t leads_until_ms; /* this replica may write before that time */
 };
@@ -85,6 +87,25 @@ void lease_step(struct lease *lease, bool is_eligible, uint64_t now);
 
 /* Hands the Lease back, which blocks for a few seconds at most, and frees everything. */
 void lease_deinit(struct lease *lease);
+
+/* ---- schemas.c ---- */
+
+struct schemas {
+    const struct remote *api;
+    struct kube *model;
+    json_t *
+        versions; /* apiVersion -> {"etag", "due", "failures", "fields": how many it has covered} */
+    struct transfer transfer;
+    char *version;      /* of the request */
+    size_t field_count; /* the unknown fields of that version when the request began */
+};
+
+void schemas_init(struct schemas *schemas, const struct remote *api, struct kube *model);
+void schemas_deinit(struct schemas *schemas);
+
+/* Returns false while a translation could mistake a new default for a tenant's value. That ends
+ * after a few failed or outdated responses, and such objects are then refused. */
+bool schemas_step(struct schemas *schemas, uint64_t now);
 
 /* ---- rivals.c ---- */
 

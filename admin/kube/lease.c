@@ -19,6 +19,7 @@ enum { REQUEST_MS = 3000, POLL_MS = 1000 };
 
 /* Only a Lease that this version or a later one has created has this annotation. */
 #define SIGNS_ANNOTATION "skein.dev/signs-status"
+#define KEY_ANNOTATION   "skein.dev/hash-key"
 
 /* NAMESPACE/NAME (mem_free). */
 static char *reference_of(const struct options *options)
@@ -81,12 +82,31 @@ static void read_record(struct lease *lease)
                    lease->collection, lease->name);
 }
 
+static const char *stored_key(const json_t *record)
+{
+    return text_of(json_object_get(value_at(record, "metadata.annotations"), KEY_ANNOTATION));
+}
+
+/* A Lease that was deleted gets the same key again. */
+static void add_hash_key(const struct lease *lease, json_t *record)
+{
+    if (!lease->keeps_hash_key || *stored_key(record) != '\0') {
+        return;
+    }
+    json_t *key = lease->hash_key != NULL ? json_string(lease->hash_key)
+                                          : json_sprintf("%016" PRIx64 "%016" PRIx64,
+                                                         rng_secret_u64(), rng_secret_u64());
+    json_object_set_new(value_child(value_child(record, "metadata"), "annotations"), KEY_ANNOTATION,
+                        key);
+}
+
 static void write_record(struct lease *lease, const char *holder)
 {
     bool exists = lease->record != NULL;
     json_t *record = exists ? json_deep_copy(lease->record)
                             : json_pack("{s{ss s{ss}}}", "metadata", "name", lease->name,
                                         "annotations", SIGNS_ANNOTATION, "true");
+    add_hash_key(lease, record);
     json_t *spec = value_child(record, "spec");
     char text[TIME_TEXT_MAX];
     json_t *micro_time = json_sprintf("%.23s000Z", time_format_wall(time_wall_ms(), text));
@@ -119,6 +139,9 @@ static bool take_response(struct lease *lease, uint64_t now)
             lease->changed_ms = now;
         }
         value_replace(&lease->record, record);
+        if (lease->keeps_hash_key && lease->hash_key == NULL && *stored_key(record) != '\0') {
+            lease->hash_key = mem_strdup(stored_key(record));
+        }
         if (!is_holder(lease)) {
             lease->leads_until_ms = 0;
         }
@@ -185,4 +208,5 @@ void lease_deinit(struct lease *lease)
     mem_free(lease->collection);
     mem_free(lease->name);
     mem_free(lease->identity);
+    mem_free(lease->hash_key);
 }

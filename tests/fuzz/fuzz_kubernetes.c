@@ -144,6 +144,8 @@ static void run_controller(const json_t *objects, const char *nodes_service, boo
         if (watched_kind(object) != NULL) {
             kube_model_put(kube, watched_kind(object), object);
             services_see(&results.services, watched_kind(object), object, true);
+        } else if (value_at(object, "components") != NULL) { /* an OpenAPI document */
+            kube_model_set_schemas(kube, "gateway.networking.k8s.io/v1", object);
         }
     }
     services_publish(&results.services, kube, 0);

@@ -119,12 +119,15 @@ def test_retry_with_one_endpoint(site):
         assert outcome("/slow", "hang", 200) == 200
 
 
-def test_session_persistence(site):
+@pytest.mark.parametrize("header, permanent, path", [
+    ({"header": {"name": "X-Session"}}, {"cookie": {"name": "cart", "lifetimeType": "Permanent", "path": "/p"}}, "/p"),
+    ({"sessionName": "X-Session"}, {"sessionName": "cart", "cookieConfig": {"lifetimeType": "Permanent"}}, "/"),
+], ids=["1.7", "1.6"])
+def test_session_persistence(site, header, permanent, path):
     both = [ref("p0"), ref("p1")]
-    serve(site, "session", rule(both, "/a", "/b", sessionPersistence={}),
-          rule(both, "/header", sessionPersistence={"type": "Header", "sessionName": "X-Session"}),
-          rule(both, "/permanent", sessionPersistence={
-              "sessionName": "cart", "absoluteTimeout": "1h", "cookieConfig": {"lifetimeType": "Permanent"}}))
+    route = serve(site, "session", rule(both, "/a", "/b", sessionPersistence={}),
+                  rule(both, "/header", sessionPersistence={"type": "Header", **header}),
+                  rule(both, "/permanent", sessionPersistence={"absoluteTimeout": "1h", **permanent}))
     first = until(lambda: (answer := site.get("session/a")).status == 200 and answer, "the pods are known").headers
     assert "Max-Age" not in first["Set-Cookie"]
     cookie = first["Set-Cookie"].split(";")[0]
@@ -132,4 +135,6 @@ def test_session_persistence(site):
     first = site.get("session/header").headers
     assert {site.reaches("session/header", **{"X-Session": first["X-Session"]}) for _ in range(20)} == {first["X-Pod"]}
     cookie = site.get("session/permanent").headers["Set-Cookie"]
-    assert cookie.startswith("cart=") and "Max-Age=3600" in cookie
+    assert cookie.startswith("cart=") and {"Max-Age=3600", f"Path={path}"} <= set(cookie.split("; "))
+    site.delete(route)
+    site.expect({"session/ready": 404})

@@ -39,7 +39,7 @@ def test_only_a_trusted_proxy_names_the_scheme_on_a_gateway(site):
     assert scheme() == "http"
     seen = site.get("h.test/", Forwarded="proto=https", **{"X-Forwarded-Port": "443", "X-Forwarded-For": "192.0.2.1"})
     assert [seen.json()["headers"][name] for name in ("forwarded", "x-forwarded-port", "x-forwarded-for")] == [
-        "for=127.0.0.1;host=h.test;proto=http", str(site.tier[0].http_port), "192.0.2.1, 127.0.0.1"]
+        "for=127.0.0.1;host=h.test;proto=http", str(site.tier[0].http_port), "127.0.0.1"]
     for spec, wanted in (({"trustedProxies": ["127.0.0.0/8"]}, "https"), ({}, "http"),
                          ({"forwarded": "IfNone"}, "https"), ({}, "http")):
         site.tier[0].api.write("PUT", "/v1/settings/default", {"spec": spec}, expect=(200, 201))
@@ -50,11 +50,33 @@ def test_a_gateway_keeps_the_forwarded_for_of_settings(site):
     site.gateway()
     site.route(rule("p0"), hosts=["h.test"])
     site.expect({"h.test/": "p0"})
-    edits = {"request": [{"name": "X-Forwarded-For", "value": "%{client.address}"}]}
-    for spec, wanted in (({"headers": edits}, "127.0.0.1"), ({}, "a, 127.0.0.1")):
+    edits = {"request": [{"name": "X-Forwarded-For", "value": "via %{client.address}"}]}
+    for spec, wanted in (({"headers": edits}, "via 127.0.0.1"), ({"forwarded": "Append"}, "a, 127.0.0.1"), ({}, "127.0.0.1")):
         site.tier[0].api.write("PUT", "/v1/settings/default", {"spec": spec}, expect=(200, 201))
         until(lambda: site.get("h.test/", **{"X-Forwarded-For": "a"}).json()["headers"]["x-forwarded-for"] == wanted,
               f"the pod sees {wanted}", 60)
+
+
+def test_each_kind_keeps_the_forwarded_headers_of_its_own_router(site):
+    def seen(host):
+        headers = site.get(f"{host}/", **{"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Host": "forged"}).json()["headers"]
+        return "192.0.2.1" in headers["x-forwarded-for"], "forged" in headers["x-forwarded-host"]
+
+    site.gateway()
+    site.route(rule("p0"), hosts=["h.test"])
+    site.apply(ingress(site.ns, "web", "i.test", "p0"), route(site.ns, "r", "r.test", "p0"))
+    site.expect({"h.test/": "p0", "i.test/": "p0", "r.test/": "p0"})
+    dropped, kept = (False, False), (True, True)
+    upgraded = {"annotations": {"skein.dev/kept-from": "0.6"}}
+    for metadata, spec, gateway, openshift in (
+            (upgraded, {"forwarded": "Append"}, (True, False), kept),
+            (upgraded, {"forwarded": "Trusted"}, dropped, dropped),
+            ({}, {"forwarded": "Append"}, kept, kept),
+            ({}, {"trustedProxies": ["198.51.100.0/24"]}, dropped, dropped),
+            ({}, {}, dropped, kept)):
+        site.tier[0].api.write("PUT", "/v1/settings/default", {"metadata": metadata, "spec": spec}, expect=(200, 201))
+        until(lambda: [seen(host) for host in ("h.test", "r.test", "i.test")] == [gateway, openshift, dropped],
+              f"the pods see what {spec} allows", 60)
 
 
 def test_a_redirect_has_the_headers_of_its_filter(site):

@@ -145,6 +145,22 @@ def test_the_hash_of_a_secret_depends_on_the_controllers_token(site, tmp_path):
     site.expect({"hash.test/": "p0"}, **ANN)
 
 
+def test_without_a_token_the_hash_of_a_secret_has_the_random_key_of_the_lease(site):
+    node, usual, hashes = site.tier[0], site.tier.controller, []
+    site.apply(secret(site.ns, "users", list="ann:{PLAIN}pw"), policy(site.ns, "login", "Route/web", route=basic()),
+               route(site.ns, "web", "hash.test", "p0"))
+    site.expect({"hash.test/": 401})
+    for loses_lease in (False, False, True):
+        usual.stop()
+        if loses_lease:
+            site.kube.delete("Lease", "skein-kube", "default")
+        usual.start().wait_synced()
+        hashes.append({item["metadata"]["annotations"]["skein.dev/hash"]
+                       for item in node.api.list("routes", f"?namespace={site.ns}")})
+        site.expect({"hash.test/": "p0"}, **ANN)
+    assert hashes[0] and hashes[0] == hashes[1] and not hashes[1] & hashes[2]
+
+
 @pytest.fixture
 def outdated_crd(kube):
     with kube.lenient("Policy"):

@@ -66,9 +66,11 @@ struct kube {
 
     /* Only for the controller. */
     const struct kube_sink *sink;
-    json_t *documents;  /* that the running task has emitted */
-    uint32_t updates;   /* completed so far */
-    json_t *incumbents; /* the results of had_host in the running update */
+    json_t *documents;      /* that the running task has emitted */
+    uint32_t updates;       /* completed so far */
+    json_t *unknown_fields; /* see kube_model_unknown_fields */
+    bool awaits_append;     /* see kube_model_set_forwarded */
+    json_t *incumbents;     /* the results of had_host in the running update */
 
     /* Only for an import. */
     struct import *import;
@@ -162,7 +164,15 @@ void kube_report_as(struct source *source, const char *reason, enum kube_outcome
 
 /* Parses a YAML text of the program once. The result lives as long as the model. */
 const json_t *kube_constant(struct kube *kube, const char *yaml);
-/* Compares spec with a YAML example: reports unknown fields and wrong types. ANY fits all. */
+/*
+ * Compares a value with a YAML example, reports wrong types, and returns the unknown fields as
+ * [{"path", "name", "value"}]. ANY fits all. IGNORED is reported as unknown, but not returned. The
+ * key * stands for all others.
+ */
+json_t *kube_unknown_fields(struct source *source, const char *path, json_t *value,
+                            const char *shape);
+void kube_report_unknown(struct source *source, const json_t *field);
+/* Does both for the spec. */
 void kube_check_shape(struct source *source, const char *shape);
 
 /* ---- kubernetes.c ---- */

@@ -84,6 +84,7 @@ struct kube *kube_model_new(const struct kube_options *options)
                           .options = *options,
                           .live = true,
                           .shapes = json_object(),
+                          .unknown_fields = json_object(),
                           .documents = json_array()};
     kube->options.router_name = text_or(options->router_name, "default");
     kube->options.managed_by = text_or(options->managed_by, kube->options.router_name);
@@ -97,6 +98,7 @@ void kube_free(struct kube *kube)
 {
     graph_free(kube->graph);
     json_decref(kube->shapes);
+    json_decref(kube->unknown_fields);
     json_decref(kube->documents);
     json_decref(kube->inputs);
     mem_free(kube);
@@ -221,7 +223,9 @@ void kube_model_put(struct kube *kube, const char *kind, json_t *object)
         kube_model_retry_policies(kube);
     }
     const char *id = object_id(kube, kind, object);
-    graph_put(kube->graph, id, trim(kube, kind, object));
+    json_t *trimmed = trim(kube, kind, object);
+    gateway_note_fields(kube, kind, trimmed);
+    graph_put(kube->graph, id, trimmed);
     if (has_status(kind)) {
         struct graph_memo *memo = graph_memo(kube->graph, id);
         memo->arrival = memo->arrival != 0 ? memo->arrival : kube->updates + 1;

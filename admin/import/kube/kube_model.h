@@ -275,7 +275,15 @@ void kube_translate(struct kube *kube);
 /* While it is paused, only the kinds of skein.dev get a status. */
 void kube_model_pause_status(struct kube *kube, bool is_paused);
 
-/* Takes the spec of the stored Settings, or NULL. */
-void kube_model_set_forwarded(struct kube *kube, const json_t *settings);
+/* Takes the stored Settings, or NULL, and whether a live node is older than 0.7. */
+void kube_model_set_forwarded(struct kube *kube, const json_t *settings, bool has_old_nodes);
+
+/* The unknown fields that objects of the Gateway API have had, as a set for each apiVersion. The
+ * result is borrowed, and only grows. */
+json_t *kube_model_unknown_fields(const struct kube *kube);
+
+/* Takes the OpenAPI v3 document of an apiVersion. An unknown field with its default is ignored.
+ * Returns false if the document lacks one of the unknown fields, and so may be outdated. */
+bool kube_model_set_schemas(struct kube *kube, const char *api_version, const json_t *document);
 
 #endif

@@ -13,6 +13,9 @@
 
 #define FORWARDED_KEY "stored forwarded"
 
+/* What decides on the forwarded headers of a route whose source does not name a mode. */
+enum forwarding { FORWARDING_OF_SOURCE, FORWARDING_OF_SETTINGS, FORWARDING_OF_UPGRADE };
+
 static const char *claim_key(struct kube *kube, const json_t *host, const json_t *spec)
 {
     const char *type = text_or(text_at(spec, "pathType"), "Prefix");
@@ -94,16 +97,30 @@ static void separate_cookie(struct source *source, const json_t *at, json_t *hos
     }
 }
 
-void kube_model_set_forwarded(struct kube *kube, const json_t *settings)
+void kube_model_set_forwarded(struct kube *kube, const json_t *settings, bool has_old_nodes)
 {
-    bool is_chosen =
-        value_at(settings, "forwarded") != NULL || value_at(settings, "trustedProxies") != NULL;
-    KUBE_EACH(edit, value_at(settings, "headers.request")) /* a route's edit would undo these */
+    const json_t *spec = value_at(settings, "spec");
+    bool is_kept = text_at_is(spec, "forwarded", "Append") &&
+                   kube_annotation_of(settings, "skein.dev/kept-from") != NULL;
+    bool has_field =
+        value_at(spec, "forwarded") != NULL || value_at(spec, "trustedProxies") != NULL;
+    /* The nodes write Append some time after the last old one has left. */
+    kube->awaits_append = !has_field && (kube->awaits_append || has_old_nodes);
+    bool is_chosen = (has_field && !is_kept) || value_at(spec, "trustedProxies") != NULL;
+    KUBE_EACH(edit, value_at(spec, "headers.request")) /* a route's edit would undo these */
     {
         const char *name = text_or(text_at(edit, "namePattern"), text_at(edit, "name"));
         is_chosen |= header_pattern_matches(name, "x-forwarded-for", strlen("x-forwarded-for"));
     }
-    graph_put(kube->graph, FORWARDED_KEY, is_chosen ? json_true() : NULL);
+    enum forwarding forwarding = FORWARDING_OF_SOURCE;
+    if (is_chosen) {
+        forwarding = FORWARDING_OF_SETTINGS;
+    } else if (is_kept || kube->awaits_append) {
+        forwarding = FORWARDING_OF_UPGRADE;
+    }
+    json_t *value = json_pack("{si}", "forwarding", forwarding);
+    graph_put(kube->graph, FORWARDED_KEY, value);
+    json_decref(value);
 }
 
 static void add_edit_if_absent(json_t *spec, const char *name, const char *value)
@@ -119,20 +136,35 @@ static void add_edit_if_absent(json_t *spec, const char *name, const char *value
     }
 }
 
-/* By default, a node appends to the scheme, host and port that a client claims, and applications
- * read the first value. Only X-Forwarded-For is read as a list, so only that one is kept. */
-static void replace_forwarded(const struct source *source, json_t *spec)
+/* With Append, a node extends the scheme, host and port that a client claims, and applications read
+ * the first value. Only X-Forwarded-For is read as a list, so only that one is kept. */
+static void keep_only_forwarded_for(json_t *spec)
 {
-    struct kube *kube = source->kube;
-    if (!kube->live || !gateway_is_http(source) || value_at(spec, "to") == NULL ||
-        value_at(spec, "forwarded") != NULL || graph_value(kube->graph, FORWARDED_KEY) != NULL ||
-        !kube_nodes_support(kube, CAPABILITY_ROUTE_SCHEME)) {
-        return;
-    }
     kube_set_text(spec, "forwarded", "Replace");
     add_edit_if_absent(spec, "X-Forwarded-For", "%{forwardedFor}");
     if (value_at(spec, "clientAddress.readScheme") != NULL) {
         add_edit_if_absent(spec, "X-Forwarded-Proto", "%{scheme}");
+    }
+}
+
+/* OpenShift's router and the foreign controllers append. The Gateway API has no rule and its
+ * implementations differ, so a Gateway gets the safe mode, which an import leaves to Settings. */
+static void state_forwarded(const struct source *source, json_t *spec)
+{
+    struct kube *kube = source->kube;
+    if (value_at(spec, "to") == NULL || value_at(spec, "forwarded") != NULL) {
+        return;
+    }
+    json_int_t forwarding = FORWARDING_OF_SOURCE;
+    if (kube->live) {
+        forwarding = integer_at(graph_value(kube->graph, FORWARDED_KEY), "forwarding");
+    }
+    bool is_gateway = kube->live && gateway_is_http(source);
+    bool appends = text_is(source->kind, "Route") || kube_is_foreign(source);
+    if (forwarding == FORWARDING_OF_UPGRADE && is_gateway) {
+        keep_only_forwarded_for(spec);
+    } else if (forwarding == FORWARDING_OF_SOURCE && (is_gateway || appends)) {
+        kube_set_text(spec, "forwarded", is_gateway ? "Trusted" : "Append");
     }
 }
 
@@ -162,7 +194,7 @@ static json_t *emit(struct source *source, const json_t *at, json_t *host, json_
     separate_cookie(source, at, host, value_at(route, "spec"));
     if (!is_relayed(spec)) {
         ingress_apply_proxies(source, value_at(route, "spec"));
-        replace_forwarded(source, value_at(route, "spec"));
+        state_forwarded(source, value_at(route, "spec"));
     }
     if (!kube_emit(source, at, route)) {
         return NULL;

@@ -134,7 +134,7 @@ bool kube_emit(struct source *source, const json_t *at, json_t *document)
     bool names_server = value_at(document, "spec.auth.oidc") != NULL ||
                         value_at(document, "spec.tls.clientAuth.crlUrls") != NULL;
     kube_set_text(document, "metadata.writtenBy", names_server ? "Tenant" : "");
-    import_state_scopes(document);
+    import_state_meaning(document);
     if (!kube_validate(source, document)) {
         return false;
     }

@@ -193,11 +193,35 @@ void kube_report_as(struct source *source, const char *reason, enum kube_outcome
                 source->kind, source->name, text);
 }
 
-static void check_value(struct source *source, const char *name, json_t *value, const json_t *shape)
+struct shape_walk {
+    struct source *source;
+    json_t *unknown;
+    char path[512];
+};
+
+static json_t *field_at(const struct shape_walk *walk, const char *name, json_t *value)
 {
+    return json_pack("{so ss sO}", "path", json_string_nocheck(walk->path), "name", name, "value",
+                     value);
+}
+
+void kube_report_unknown(struct source *source, const json_t *field)
+{
+    kube_report(source, KUBE_UNKNOWN, value_at(field, "value"), "the field %s %s",
+                text_at(field, "name"),
+                source->kube->live ? "is ignored" : "is unknown or cannot be translated");
+}
+
+static void check_value(struct shape_walk *walk, const char *name, json_t *value,
+                        const json_t *shape)
+{
+    struct source *source = walk->source;
     if (shape == NULL) {
-        kube_report(source, KUBE_UNKNOWN, value, "the field %s %s", name,
-                    source->kube->live ? "is ignored" : "is unknown or cannot be translated");
+        (void)json_array_append_new(walk->unknown, field_at(walk, name, value));
+        return;
+    }
+    if (text_is(text_of(shape), "IGNORED")) {
+        kube_report_unknown(source, kube_keep(source->kube, field_at(walk, name, value)));
         return;
     }
     if (text_is(text_of(shape), "ANY")) {
@@ -210,13 +234,18 @@ static void check_value(struct source *source, const char *name, json_t *value, 
                                            : "a single value");
         return;
     }
+    size_t len = strlen(walk->path);
     KUBE_EACH_MEMBER(key, member, value)
     {
-        check_value(source, key, member, json_object_get(shape, key));
+        const json_t *known = json_object_get(shape, key);
+        (void)snprintf(walk->path + len, sizeof(walk->path) - len, ".%s", key);
+        utf8_clean(walk->path + len);
+        check_value(walk, key, member, known != NULL ? known : json_object_get(shape, "*"));
     }
+    walk->path[len] = '\0';
     KUBE_EACH(member, value)
     {
-        check_value(source, name, member, json_array_get(shape, 0));
+        check_value(walk, name, member, json_array_get(shape, 0));
     }
 }
 
@@ -232,8 +261,21 @@ const json_t *kube_constant(struct kube *kube, const char *yaml)
     return parsed;
 }
 
+json_t *kube_unknown_fields(struct source *source, const char *path, json_t *value,
+                            const char *shape)
+{
+    struct shape_walk walk = {.source = source, .unknown = kube_keep(source->kube, json_array())};
+    (void)snprintf(walk.path, sizeof(walk.path), "%s", path);
+    check_value(&walk, path, value, kube_constant(source->kube, shape));
+    return walk.unknown;
+}
+
 void kube_check_shape(struct source *source, const char *shape)
 {
-    check_value(source, "spec", value_at(source->object, "spec"),
-                kube_constant(source->kube, shape));
+    const json_t *fields =
+        kube_unknown_fields(source, "spec", value_at(source->object, "spec"), shape);
+    KUBE_EACH(field, fields)
+    {
+        kube_report_unknown(source, field);
+    }
 }

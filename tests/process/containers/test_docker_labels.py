@@ -32,6 +32,14 @@ def test_a_labeled_container_is_served_and_others_are_not(fleet):
     assert endpoint["spec"]["agent"] == "m1"
 
 
+def test_a_container_gets_no_forwarded_header_of_a_stranger(fleet):
+    fleet.machine().run("web-1", traefik("web", f"Host(`{fleet.host}`)"), fleet.origin("web", echoes=True).port)
+    fleet.await_status(200)
+    names = ("X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "X-Real-Ip", "Forwarded")
+    echo = fleet.node.get(fleet.host, "/", headers=dict.fromkeys(names, "forged")).text.lower()
+    assert "forged" not in echo and "x-forwarded-for: 127.0.0.1\n" in echo, echo
+
+
 def test_rules_priorities_and_paths(fleet):
     engine, web, api = fleet.machine(), fleet.origin("web"), fleet.origin("api", echoes=True)
     engine.run("web-1", traefik("web", f"Host(`{fleet.host}`) || Host(`www.{fleet.host}`)"), web.port)

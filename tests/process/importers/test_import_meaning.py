@@ -156,3 +156,34 @@ def test_a_star_that_is_a_wildcard_does_not_stay_in_a_prefix(annotations):
     ingress["metadata"]["annotations"] = annotations
     routes = [item["spec"] for item in objects_of([ingress]) if "to" in item["spec"]]
     assert routes and not any("*" in spec["path"] for spec in routes if spec.get("pathType") != "Regex"), routes
+
+
+@pytest.mark.parametrize("mode", ["http", "tcp"])
+@pytest.mark.parametrize("write, socket", [(nginx, "8000 proxy_protocol"), (haproxy, ":8000 accept-proxy")])
+def test_a_proxy_header_is_taken_from_any_peer(write, socket, mode):
+    result = translate(write([socket], mode).replace("@a", "192.0.2.1:80"))
+    assert result.returncode == 0, result.stderr
+    port, = (item["spec"] for item in json.loads(result.stdout) if item["kind"] in ("Listener", "TcpRoute"))
+    assert (port["proxyProtocol"], port["allowPeers"]) == (True, ["0.0.0.0/0", "::/0"])
+
+
+def test_each_source_has_the_forwarded_headers_of_its_router():
+    kube = import_kube
+    result = kube.run([
+        kube.GATEWAY, kube.http_route("web", "a.gw.test", kube.http_rule("a")), kube.openshift("a", host="openshift"),
+        kube.openshift("b", annotations={"set-forwarded-headers": "never"}, host="annotated"),
+        *(kube.ingress(name, name, ingressClassName=name) for name in ("nginx", "traefik", "kong"))])
+    assert {spec["host"]: spec.get("forwarded") for spec in kube.specs(result, "Route") if "to" in spec} == {
+        "a.gw.test": None, "openshift": "Append", "annotated": "Never", "nginx": "Replace", "traefik": "Trusted",
+        "kong": "Append"}
+
+
+@pytest.mark.parametrize("fields, cause", [
+    ({"filters": {"requests": [{"type": "ExternalAuth"}]}}, "the filter ExternalAuth is not supported"),
+    ({"requireLogin": True}, "the field requireLogin is unknown")])
+def test_the_routes_of_a_listener_that_may_restrict_are_denied(fields, cause):
+    kube = import_kube
+    gateway = {**kube.GATEWAY, "spec": {"listeners": [{"name": "http", "protocol": "HTTP", "port": 80, **fields}]}}
+    result = kube.run([gateway, kube.http_route("web", "a.gw.test", kube.http_rule("a"))], code=1)
+    assert cause in result.stderr
+    assert [spec.get("respond", {}).get("status") for spec in kube.specs(result, "Route")] == [403]

@@ -25,6 +25,10 @@ void gateway_class_task(struct kube *kube, const char *id)
         kube_fault(kube_status_fact(&source), "Accepted", "InvalidParameters",
                    "Skein takes no parameters");
     }
+    const char *problem = gateway_check_fields(&source, NULL);
+    if (problem != NULL) {
+        kube_fault(kube_status_fact(&source), "Accepted", "Unsupported", problem);
+    }
 }
 
 void gateway_disable(struct source *owner, json_t *part, const char *type, const char *reason,
@@ -201,7 +205,30 @@ static void add_client_auth(struct source *owner, const struct source *gateway, 
              json_pack("{ss ss}", "policy", optional ? "Unverified" : "Required", "ca", ca));
 }
 
-static json_t *new_listener(struct source *owner, const struct source *gateway, const json_t *given)
+/* Refuses a listener that would be served with less protection than it asks for. */
+static void check_support(struct source *owner, json_t *given, json_t *listener)
+{
+    const char *problem = gateway_check_fields(owner, given);
+    const json_t *filter = json_array_get(value_at(given, "filters.requests"), 0);
+    if (problem != NULL && owner->kube->live) {
+        gateway_disable(owner, listener, "Accepted", "UnsupportedValue", problem);
+    }
+    if (filter != NULL) {
+        problem =
+            kube_printf(owner->kube, "the filter %s is not supported", text_at(filter, "type"));
+        if (owner->kube->live) {
+            gateway_disable(owner, listener, "Accepted", "UnsupportedValue", problem);
+        } else {
+            kube_report(owner, KUBE_BLOCK, filter, "%s", problem);
+        }
+    }
+    if (json_object_size(value_at(given, "tls.options")) > 0) {
+        gateway_disable(owner, listener, "Accepted", "UnsupportedValue",
+                        "tls.options are not supported");
+    }
+}
+
+static json_t *new_listener(struct source *owner, const struct source *gateway, json_t *given)
 {
     const char *name = text_at(given, "name");
     const char *port = text_at(given, "port");
@@ -219,10 +246,7 @@ static json_t *new_listener(struct source *owner, const struct source *gateway, 
         gateway_disable(owner, listener, "Accepted", "PortUnavailable",
                         "the port must be from 1 to 65535");
     }
-    if (json_object_size(value_at(given, "tls.options")) > 0) {
-        gateway_disable(owner, listener, "Accepted", "UnsupportedValue",
-                        "tls.options are not supported");
-    }
+    check_support(owner, given, listener);
     if (terminates_tls(given)) {
         add_secrets(owner, value_at(given, "tls.certificateRefs"), listener);
     }
@@ -262,6 +286,9 @@ static void request_addresses(struct source *gateway, json_t *plan)
         if (!text_is(text_or(text_at(entry, "type"), "IPAddress"), "IPAddress")) {
             gateway_disable(gateway, plan, "Accepted", "UnsupportedAddress",
                             "an address must have the type IPAddress");
+        } else if (*text_at(entry, "routability") != '\0') {
+            gateway_disable(gateway, plan, "Accepted", "UnsupportedAddress",
+                            "the routability of an address is not supported");
         } else if (*ip == '\0' && *value != '\0') {
             gateway_disable(gateway, plan, "Programmed", "AddressNotUsable",
                             kube_printf(gateway->kube, "%s is not a unicast IP address", value));
@@ -285,29 +312,29 @@ static bool is_ours(const struct source *gateway)
            (!kube->live || kube_class_party(kube, class_of(gateway)) == KUBE_THIS_ROUTER);
 }
 
-#define REFERENCE  "{group: x, kind: x, namespace: x, name: x}"
-#define NAMESPACES "namespaces: {from: x, selector: {matchLabels: ANY, matchExpressions: ANY}}"
-#define VALIDATION "{validation: {caCertificateRefs: [" REFERENCE "], mode: x}}"
-#define LISTENERS                                                                                  \
-    "listeners: [{name: x, hostname: x, port: x, protocol: x, allowedRoutes: {" NAMESPACES         \
-    ", kinds: [" REFERENCE "]}, tls: {mode: x, options: ANY, certificateRefs: [" REFERENCE "]}}]"
-
-static const char gateway_shape[] =
-    "{gatewayClassName: x, " LISTENERS ", addresses: [{type: x, value: x}],"
-    " infrastructure: {labels: ANY, annotations: ANY, parametersRef: ANY},"
-    " allowedListeners: {" NAMESPACES "}, tls: {backend: {clientCertificateRef: " REFERENCE "},"
-    " frontend: {default: " VALIDATION ", perPort: [{port: x, tls: " VALIDATION "}]}}}";
-static const char set_shape[] = "{parentRef: " REFERENCE ", " LISTENERS "}";
-
 /* An import denies the routes of an object with a field or annotation that it does not know. */
-static void check_for_import(struct source *owner, const char *shape, json_t *plan)
+static void check_owner(struct source *owner, json_t *plan)
 {
-    if (owner->kube->live) {
-        return;
+    const char *problem = gateway_check_fields(owner, NULL);
+    if (!owner->kube->live) {
+        kube_report_unread(owner);
+        kube_set(plan, "blocked", owner->blocked ? json_true() : NULL);
+    } else if (problem != NULL) {
+        gateway_disable(owner, plan, "Accepted", "Invalid", problem);
     }
-    kube_check_shape(owner, shape);
-    kube_report_unread(owner);
-    kube_set(plan, "blocked", owner->blocked ? json_true() : NULL);
+}
+
+static void check_class(struct source *gateway, json_t *plan)
+{
+    struct source class_ = {.kube = gateway->kube,
+                            .kind = "GatewayClass",
+                            .object = unconst(class_of(gateway)),
+                            .quiet = true};
+    const char *problem = class_.object != NULL ? gateway_check_fields(&class_, NULL) : NULL;
+    if (problem != NULL) {
+        gateway_disable(gateway, plan, "Accepted", "Invalid",
+                        kube_printf(gateway->kube, "its GatewayClass: %s", problem));
+    }
 }
 
 void gateway_task(struct kube *kube, const char *id)
@@ -323,7 +350,8 @@ void gateway_task(struct kube *kube, const char *id)
     json_t *plan = draft_plan(&gateway, &gateway);
     kube_set_text(plan, "controller", text_at(class_of(&gateway), "spec.controllerName"));
     kube_set_text(plan, "shard", kube_gateway_shard(&gateway));
-    check_for_import(&gateway, gateway_shape, plan);
+    check_owner(&gateway, plan);
+    check_class(&gateway, plan);
     kube_check_gateway_policies(&gateway, id);
     if (value_at(gateway.object, "spec.infrastructure.parametersRef") != NULL ||
         value_at(class_of(&gateway), "spec.parametersRef") != NULL) {
@@ -355,7 +383,7 @@ void gateway_set_task(struct kube *kube, const char *id)
     }
     const json_t *rule = value_at(gateway.object, "spec.allowedListeners.namespaces");
     if (value_at(rule, "from") != NULL && gateway_allows(&set, gateway.namespace_, rule)) {
-        check_for_import(&set, set_shape, draft_plan(&set, &gateway));
+        check_owner(&set, draft_plan(&set, &gateway));
         kube_check_gateway_policies(&set, gateway.id);
         return;
     }

@@ -42,6 +42,17 @@ bool gateway_is_layer4(const json_t *listener);
 /* Identifies the port, such as "53" or "53/udp". Listeners with different ids never conflict. */
 const char *gateway_port_id(struct kube *kube, const json_t *listener);
 
+/* ---- gateway_fields.c ---- */
+
+/*
+ * Reports the unknown fields and wrong types of one listener, or with NULL those of the rest of the
+ * spec. Returns why that part must not be served, or NULL. The source is then blocked, except that
+ * the controller serves the other listeners.
+ */
+const char *gateway_check_fields(struct source *source, json_t *listener);
+/* Adds to kube_model_unknown_fields, before any task reads the object. */
+void gateway_note_fields(struct kube *kube, const char *kind, json_t *object);
+
 /* ---- gateway_ports.c: all owners together ---- */
 
 /*
@@ -149,7 +160,6 @@ void gateway_add_targets(struct source *source, const char *home, const json_t *
 
 /* ---- gateway_http.c ---- */
 
-void gateway_check_shape(struct source *source);
 bool gateway_is_http(const struct source *source);
 /* The rules of a route as Route specs without host and TLS: [{"spec", "at", "blocked"}]. */
 json_t *gateway_rules(const struct source *source, const char *home);

@@ -313,7 +313,9 @@ void gateway_route_task(struct kube *kube, const char *id)
         }
         if (parent.plan != NULL && ancestors == NULL) {
             ancestors = kube_keep(kube, json_object());
-            gateway_check_shape(&source);
+            (void)gateway_check_fields(&source, NULL);
+            kube_report_unread(&source);
+            gateway_check_policy(&source, source.kind, source.name);
         }
         if (parent.plan != NULL) {
             attach_parent(&source, &parent, ancestors);

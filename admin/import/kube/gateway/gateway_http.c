@@ -3,26 +3,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#define REF      "group: x, kind: x, namespace: x, name: x, port: x"
-#define VALUES   "[{type: x, name: x, value: x}]"
-#define MODIFIER "{set: " VALUES ", add: " VALUES ", remove: [x]}"
-#define URL      "hostname: x, path: {type: x, replaceFullPath: x, replacePrefixMatch: x}"
-#define FILTERS                                                                                    \
-    "filters: [{type: x, requestHeaderModifier: " MODIFIER ", responseHeaderModifier: " MODIFIER   \
-    ", urlRewrite: {" URL "}, requestRedirect: {" URL ", scheme: x, port: x, statusCode: x},"      \
-    " requestMirror: {backendRef: {" REF                                                           \
-    "}, percent: x, fraction: {numerator: x, denominator: x}},"                                    \
-    " cors: {allowOrigins: [x], allowMethods: [x], allowHeaders: [x], exposeHeaders: [x],"         \
-    " allowCredentials: x, maxAge: x}, extensionRef: {" REF "}}]"
-#define SESSION                                                                                    \
-    "sessionPersistence: {sessionName: x, type: x, absoluteTimeout: x, cookieConfig: "             \
-    "{lifetimeType: x}}"
-#define ROUTE(match, rule)                                                                         \
-    "{parentRefs: [{" REF ", sectionName: x}], hostnames: [x], rules: [{name: x, " FILTERS ","     \
-    " matches: [{" match ", headers: " VALUES                                                      \
-    "}], timeouts: {request: x, backendRequest: x}," rule SESSION ", backendRefs: [{" REF          \
-    ", weight: x, " FILTERS "}]}]}"
-
 enum {
     RETRY_ATTEMPTS_MAX = 8,
     RETRY_CODES_MAX = 16,
@@ -32,20 +12,9 @@ enum {
 
 #define DAY_MS UINT64_C(86400000)
 
-static const char http_shape[] = ROUTE("path: {type: x, value: x}, method: x, queryParams: " VALUES,
-                                       " retry: {codes: [x], attempts: x, backoff: x}, ");
-static const char grpc_shape[] = ROUTE("method: {type: x, service: x, method: x}", " ");
-
 bool gateway_is_http(const struct source *source)
 {
     return text_is(source->kind, "HTTPRoute") || text_is(source->kind, "GRPCRoute");
-}
-
-void gateway_check_shape(struct source *source)
-{
-    kube_check_shape(source, text_is(source->kind, "GRPCRoute") ? grpc_shape : http_shape);
-    kube_report_unread(source);
-    gateway_check_policy(source, source->kind, source->name);
 }
 
 /* An absent list of rules or matches stands for one with all defaults. */
@@ -329,14 +298,21 @@ static void add_session(struct source *source, const json_t *rule, size_t index,
         kube_report(source, KUBE_BLOCK, session,
                     "sessionPersistence.type must be Cookie or Header");
     }
-    kube_set_text(
-        spec, is_cookie ? "sticky.cookie" : "sticky.header",
-        text_or(text_at(session, "sessionName"), kube_stable_name(kube, "session", identity)));
+    /* Before version 1.7, the fields are sessionName and cookieConfig. */
+    const char *name = text_or(text_at(session, is_cookie ? "cookie.name" : "header.name"),
+                               text_at(session, "sessionName"));
+    const char *lifetime = text_or(text_at(session, "cookie.lifetimeType"),
+                                   text_at(session, "cookieConfig.lifetimeType"));
+    kube_set_text(spec, is_cookie ? "sticky.cookie" : "sticky.header",
+                  text_or(name, kube_stable_name(kube, "session", identity)));
+    if (is_cookie && !text_at_is(session, "cookie.path", "/")) {
+        kube_set_text(spec, "sticky.path", text_at(session, "cookie.path"));
+    }
     uint64_t lifetime_ms = read_duration(source, rule, "sessionPersistence.absoluteTimeout");
     if (lifetime_ms == 0) {
         return;
     }
-    if (is_cookie && text_at_is(session, "cookieConfig.lifetimeType", "Permanent")) {
+    if (is_cookie && text_is(lifetime, "Permanent")) {
         lifetime_ms = MAX(lifetime_ms, UINT64_C(1000));
         set_duration(spec, "sticky.maxAge", MIN(lifetime_ms, 400 * DAY_MS));
     } else {

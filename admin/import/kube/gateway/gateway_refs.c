@@ -15,6 +15,9 @@ bool gateway_is_kind(const json_t *ref, const char *kind)
 void gateway_grant_task(struct kube *kube, const char *id)
 {
     struct source grant = kube_source(kube, id);
+    if (gateway_check_fields(&grant, NULL) != NULL) {
+        return;
+    }
     KUBE_EACH(from, value_at(grant.object, "spec.from"))
     {
         const char *group = text_at_is(from, "kind", "Policy") ? "skein.dev" : GATEWAY_GROUP;
@@ -120,15 +123,18 @@ void gateway_policy_task(struct kube *kube, const char *id)
 {
     struct source policy = kube_source(kube, id);
     json_t *status = kube_status_fact(&policy);
+    const char *problem = gateway_check_fields(&policy, NULL);
+    const json_t *options = value_at(policy.object, "spec.options");
+    if (json_object_size(options) > 0) {
+        problem = "options are not supported";
+        kube_report(&policy, KUBE_BLOCK, options, "%s", problem);
+    }
     if (!kube->live) {
-        kube_check_shape(&policy, "{targetRefs: [{group: x, kind: x, name: x, sectionName: x}],"
-                                  " validation: {caCertificateRefs: [{group: x, kind: x, name: x}],"
-                                  " wellKnownCACertificates: x, hostname: x,"
-                                  " subjectAltNames: [{type: x, hostname: x, uri: x}]}}");
         kube_report_unread(&policy);
     }
     if (policy.blocked) {
-        kube_fault(status, "Accepted", "Invalid", "the policy cannot be translated");
+        kube_fault(status, "Accepted", "Invalid",
+                   text_or(problem, "the policy cannot be translated"));
     }
     const json_t *validation = value_at(policy.object, "spec.validation");
     const char *ca = gateway_read_ca(&policy, value_at(validation, "caCertificateRefs"), status);

@@ -7,7 +7,8 @@ enum { ADDRESSES_MAX = 16 };
 
 /* The Gateway API requires ascending order. */
 static const char supported_features[] =
-    "BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway "
+    "BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule "
+    "GRPCRouteRequestHeaderModifier Gateway "
     "GatewayAddressEmpty GatewayBackendClientCertificate "
     "GatewayFrontendClientCertificateValidation "
     "GatewayFrontendClientCertificateValidationInsecureFallback GatewayHTTPListenerIsolation "
@@ -15,13 +16,15 @@ static const char supported_features[] =
     "GatewayPort8080 GatewayStaticAddresses "
     "HTTPRoute HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode "
     "HTTPRoute308RedirectStatusCode HTTPRouteBackendProtocolH2C HTTPRouteBackendProtocolWebSocket "
-    "HTTPRouteBackendRequestHeaderModification HTTPRouteBackendTimeout HTTPRouteCORS "
+    "HTTPRouteBackendRequestHeaderModification HTTPRouteBackendTimeout "
+    "HTTPRouteBackendURLRewrite HTTPRouteCORS "
     "HTTPRouteDestinationPortMatching HTTPRouteHostRewrite HTTPRouteMethodMatching "
     "HTTPRouteNamedRouteRule HTTPRouteParentRefPort HTTPRoutePathRedirect HTTPRoutePathRewrite "
     "HTTPRoutePortRedirect HTTPRouteQueryParamMatching HTTPRouteRequestMirror "
     "HTTPRouteRequestMultipleMirrors HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout "
     "HTTPRouteResponseHeaderModification HTTPRouteRetry HTTPRouteRetryBackendTimeout "
-    "HTTPRouteRetryConnectionError HTTPRouteSchemeRedirect ListenerSet ReferenceGrant TCPRoute "
+    "HTTPRouteRetryCodes HTTPRouteRetryConnectionError HTTPRouteSchemeRedirect ListenerSet "
+    "ReferenceGrant TCPRoute "
     "TLSRoute TLSRouteModeMixed TLSRouteModeTerminate UDPRoute";
 
 void gateway_class_status(const struct report *report, json_t *status)

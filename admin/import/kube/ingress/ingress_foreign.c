@@ -88,7 +88,7 @@ static void read_traefik(struct source *source)
         redirect_if(source, kube_annotation(source, TRAEFIK "redirect-entry-point") != NULL);
         kube_set_text(source->policy, "redirectStatus", is_permanent ? "301" : "302");
     }
-    kube_set_text(source->policy, "route.forwarded", "Replace");
+    kube_set_text(source->policy, "route.forwarded", "Trusted");
     ingress_read_middlewares(source);
 }
 
