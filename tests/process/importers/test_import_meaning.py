@@ -169,11 +169,12 @@ def test_a_proxy_header_is_taken_from_any_peer(write, socket, mode):
 
 def test_each_source_has_the_forwarded_headers_of_its_router():
     kube = import_kube
-    result = kube.run([
-        kube.GATEWAY, kube.http_route("web", "a.gw.test", kube.http_rule("a")), kube.openshift("a", host="openshift"),
-        kube.openshift("b", annotations={"set-forwarded-headers": "never"}, host="annotated"),
-        *(kube.ingress(name, name, ingressClassName=name) for name in ("nginx", "traefik", "kong"))])
-    assert {spec["host"]: spec.get("forwarded") for spec in kube.specs(result, "Route") if "to" in spec} == {
+    inputs = [[kube.GATEWAY, kube.http_route("web", "a.gw.test", kube.http_rule("a"))],
+              [kube.openshift("a", host="openshift"),
+               kube.openshift("b", annotations={"set-forwarded-headers": "never"}, host="annotated")],
+              *([kube.ingress(name, name, ingressClassName=name)] for name in ("nginx", "traefik", "kong"))]
+    routes = [spec for objects in inputs for spec in kube.specs(kube.run(objects), "Route")]
+    assert {spec["host"]: spec.get("forwarded") for spec in routes if "to" in spec} == {
         "a.gw.test": None, "openshift": "Append", "annotated": "Never", "nginx": "Replace", "traefik": "Trusted",
         "kong": "Append"}
 
