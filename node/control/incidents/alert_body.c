@@ -8,6 +8,7 @@
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
 
+#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -87,8 +88,8 @@ static char *take_json(json_t *value)
 /* Replaces the characters that make mentions and links, or that could end a code span. */
 static void put_inert(struct buf *out, const char *text)
 {
-    static const char active[] = "<>`\\";
-    static const char inert[] = "()'/";
+    static const char active[] = "<>`\\\r\n";
+    static const char inert[] = "()'/  ";
     for (; *text != '\0'; text++) {
         const char *found = strchr(active, *text);
         if (*text == '@' || (*text == '(' && out->len != 0 && out->data[out->len - 1] == ']')) {
@@ -99,11 +100,34 @@ static void put_inert(struct buf *out, const char *text)
     }
 }
 
-static void put_summary(struct buf *out, const struct incident *incident)
+/* Outside a code span, receivers turn URLs and even bare domains into links. */
+static void put_unlinked(struct buf *out, const char *text)
 {
-    const char *const parts[] = {incident->kind, " ", incident->subject, ": ", incident->message};
+    struct buf inert;
+    buf_init(&inert, BODY_BYTES_MAX);
+    put_inert(&inert, text);
+    bool is_url = false;
+    for (size_t i = 0; i < inert.len; i++) {
+        const unsigned char *at = (const unsigned char *)inert.data + i;
+        bool starts_url = strncmp(inert.data + i, "://", 3) == 0;
+        is_url = starts_url || (is_url && *at != ' ');
+        bool is_in_domain = *at == '.' && (is_url || isalpha(at[1]) || at[1] > 0x7f);
+        (void)buf_printf(out, starts_url || is_in_domain ? "[%c]" : "%c", *at);
+    }
+    buf_deinit(&inert);
+}
+
+/* The subject is a valid name or address. The message may quote whatever a user has written. */
+static void put_summary(struct buf *out, const struct incident *incident, bool is_quoted)
+{
+    const char *const parts[] = {incident->kind, " ", incident->subject, ": "};
     for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
         put_inert(out, parts[i]);
+    }
+    if (is_quoted) {
+        put_inert(out, incident->message);
+    } else {
+        put_unlinked(out, incident->message);
     }
 }
 
@@ -126,7 +150,7 @@ static void put_line(struct buf *out, const struct alert_message *message,
                                                  : problem_severity_name(incident->severity));
     put_inert(out, incident->code);
     (void)buf_printf(out, ": %s", quote);
-    put_summary(out, incident);
+    put_summary(out, incident, quote[0] != '\0');
     (void)buf_puts(out, quote);
     if (item->stage == STAGE_CLOSED) {
         char since[TIME_TEXT_MAX], until[TIME_TEXT_MAX];
@@ -225,7 +249,7 @@ static json_t *alert_of(const struct alert_message *message, const struct incide
     json_t *shown = incident_show(incident);
     struct buf summary;
     buf_init(&summary, BODY_BYTES_MAX);
-    put_summary(&summary, incident);
+    put_summary(&summary, incident, false);
     put_remaining(&summary, remaining);
     char starts[TIME_TEXT_MAX], ends[TIME_TEXT_MAX];
     uint64_t lead_ms = (uint64_t)message->clock_lead_ms;

@@ -306,6 +306,24 @@ static void a_few_incidents_have_their_remedies(void **state UNUSED)
     }
 }
 
+static void a_users_text_makes_no_link(void **state UNUSED)
+{
+    struct incident incident = {
+        .code = "ObjectWarning",
+        .kind = "Route",
+        .subject = "shop/web",
+        .message = "see [x](https://192.0.2.1/a) or www.example.com,\n@here 10.0.0.1:80."};
+    const struct alert_item item = {.incident = &incident, .stage = STAGE_WARNING};
+    const struct alert_message message = {"edge", &item, 1, today_ms, 0};
+    char *bodies[] = {alert_body_text(&message), alert_body_alertmanager(&message)};
+    for (size_t i = 0; i < ARRAY_LEN(bodies); i++) {
+        assert_non_null(strstr(bodies[i], "see [x] (https[:]//192[.]0[.]2[.]1/a) or "
+                                          "www[.]example[.]com, (at)here 10.0.0.1:80."));
+        assert_null(strstr(bodies[i], "://"));
+        mem_free(bodies[i]);
+    }
+}
+
 static void remedy_has_only_harmless_names(void **state UNUSED)
 {
     static const char *const cases[][2] = {
@@ -366,6 +384,7 @@ int main(void)
         cmocka_unit_test(storm_is_one_message_that_counts_the_rest),
         cmocka_unit_test(one_namespace_cannot_fill_a_message),
         cmocka_unit_test(a_few_incidents_have_their_remedies),
+        cmocka_unit_test(a_users_text_makes_no_link),
         cmocka_unit_test(remedy_has_only_harmless_names),
         cmocka_unit_test(rise_ends_the_warning_in_alertmanager),
     };
