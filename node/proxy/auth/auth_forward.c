@@ -8,6 +8,7 @@
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/subrequest.h"
 #include "node/proxy/filter/headers.h"
+#include "node/proxy/filter/location.h"
 #include "node/proxy/filter/policy_keep.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -237,7 +238,8 @@ static void add_sign_in(const struct filter *filter, const struct subrequest *re
                                          .request = filter->request,
                                          .scratch = &filter->exchange->worker->head_out},
                                         response};
-        template_render(config->sign_in_template, sign_in_value, &source, list);
+        struct location target = location_begin(config->sign_in_template, list);
+        location_render(&target, sign_in_value, &source);
     } else {
         (void)buf_puts(list, sign_in);
     }

@@ -4,6 +4,7 @@
 #include "node/base/mem.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/exchange/filter_table.h"
+#include "node/proxy/filter/location.h"
 #include "node/proxy/filter/policy_keep.h"
 #include "node/proxy/filter/rewrite.h"
 #include "node/proxy/match/path_match.h"
@@ -77,7 +78,9 @@ static enum reason put_url(const struct filter *filter, struct buf *out)
     struct request_source source = request_source_of(filter);
     struct uri_path subject = {0};
     size_t start = out->len;
+    struct location url = location_begin(config->url, out);
     for (size_t i = 0; i < config->url->count; i++) {
+        size_t part_start = out->len;
         const struct template_part *part = &config->url->parts[i];
         if (part->var == TEMPLATE_LITERAL) {
             put_url_text(out, (struct template_value){part->text, part->len});
@@ -91,7 +94,9 @@ static enum reason put_url(const struct filter *filter, struct buf *out)
         } else {
             put_url_text(out, request_value(&source, part));
         }
+        location_confine(&url, i, part_start);
     }
+    location_end(&url);
     return REASON_NONE;
 }
 

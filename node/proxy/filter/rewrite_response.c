@@ -12,6 +12,7 @@
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/response_source.h"
+#include "node/proxy/filter/location.h"
 #include "node/proxy/filter/policy_keep.h"
 #include "node/proxy/filter/rewrite.h"
 
@@ -26,7 +27,7 @@ struct text {
 struct replacement {
     struct regex *match;
     const char *replace;
-    struct template *value; /* of `replace`, if that has variables */
+    struct template *value; /* of `replace`, if that is a URL */
 };
 
 struct replacements {
@@ -78,6 +79,9 @@ static int compile_variables(struct response_config *config, struct replacements
         if (template_is_location(rule->replace)) {
             rc = template_new(rule->replace, TEMPLATE_IN_LOCATION, &rule->value, err);
             rc = rc != RC_OK ? rc : policy_keeps_add(&config->keeps, rule->value, err);
+        } else if (template_new(rule->replace, TEMPLATE_IN_LOCATION, &rule->value,
+                                &(struct err_info){0}) != RC_OK) {
+            rule->value = NULL; /* as with a literal "%{" */
         }
     }
     return rc;
@@ -237,7 +241,7 @@ static struct template_value location_value(void *ctx, const struct template_par
 
 /* Directly after the match of the subject. */
 static void put_template(const struct filter *filter, const struct template *value,
-                         const char *subject)
+                         struct text subject)
 {
     struct text state = {0};
     state.at = filter_state(filter, &state.len);
@@ -249,9 +253,13 @@ static void put_template(const struct filter *filter, const struct template *val
                      .kept = kept.at,
                      .kept_len = kept.len,
                      .scratch = &filter->exchange->worker->value},
-        .subject = subject,
+        .subject = subject.at,
     };
-    template_render(value, location_value, &source, filter->added);
+    struct location url = location_begin(value, filter->added);
+    if (starts_with(subject, "//") && value->count != 0 && value->parts[0].var == TEMPLATE_GROUP) {
+        url.is_path = false; /* the endpoint itself has named the host */
+    }
+    location_render(&url, location_value, &source);
 }
 
 static enum match_result put_replaced(const struct filter *filter, const struct replacements *list,
@@ -262,7 +270,7 @@ static enum match_result put_replaced(const struct filter *filter, const struct 
     for (size_t i = 0; i < list->count && result == MATCH_NO; i++) {
         result = regex_match(list->items[i].match, value.at, value.len, scratch);
         if (result == MATCH_YES && list->items[i].value != NULL) {
-            put_template(filter, list->items[i].value, value.at);
+            put_template(filter, list->items[i].value, value);
         } else if (result == MATCH_YES) {
             regex_expand(*scratch, value.at, list->items[i].replace, filter->added);
         }
