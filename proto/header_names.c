@@ -97,3 +97,39 @@ bool header_edits_overlap(const Skein__HeaderAction *a, const Skein__HeaderActio
     }
     return a->name != NULL && header_edit_applies_to(b, a->name);
 }
+
+/* Gateways such as CGI give every sign in a name the same meaning. */
+static bool is_spelling_of(const char *lower, const char *name, size_t len)
+{
+    for (size_t i = 0; i < len; i++) {
+        if (lower[i] != (isalnum((unsigned char)name[i]) ? fold(name[i]) : '-')) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool header_is_credential(const char *name, size_t len)
+{
+#define NAME(text)                                                                                 \
+    {                                                                                              \
+        text, sizeof(text) - 1                                                                     \
+    }
+    static const struct {
+        const char *text;
+        size_t len;
+    } names[] = {
+        NAME("authorization"),   NAME("x-api-key"),       NAME("api-key"),
+        NAME("x-auth-token"),    NAME("apikey"),          NAME("x-api-token"),
+        NAME("x-access-token"),  NAME("access-token"),    NAME("auth-token"),
+        NAME("x-token"),         NAME("private-token"),   NAME("job-token"),
+        NAME("x-session-token"), NAME("x-authorization"),
+    };
+#undef NAME
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        if (names[i].len == len && is_spelling_of(names[i].text, name, len)) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -13,6 +13,9 @@ bool header_pattern_matches(const char *pattern, const char *name, size_t len);
 bool cookie_pattern_matches(const char *pattern, const char *name, size_t len);
 bool cookie_patterns_overlap(const char *a, const char *b);
 
+/* Whether applications commonly take credentials in this header. */
+bool header_is_credential(const char *name, size_t len);
+
 /* Returns the edit's name or pattern, or "" for an invalid edit without both. */
 const char *header_edit_name(const Skein__HeaderAction *edit);
 /* Whether the edit applies to this header, or to all headers of this pattern. */

@@ -4,6 +4,7 @@
 #include "admin/reconcile/ledger.h"
 
 #include "node/base/log.h"
+#include "proto/check_secrets.h"
 #include "proto/codec/json.h"
 #include "proto/compat/features.h"
 #include "proto/fault.h"
@@ -106,6 +107,19 @@ uint64_t ledger_digest_without(json_t *value, const char *skipped)
     return digest(value, skipped);
 }
 
+/* Nodes hide the credentials of a health check, but those of 0.6 do not. */
+static uint64_t digest_shown(json_t *spec, const char *skipped)
+{
+    if (value_at(spec, "healthCheck.headers") == NULL) {
+        return digest(spec, skipped);
+    }
+    json_t *shown = json_deep_copy(spec);
+    check_secrets_hide(shown);
+    uint64_t sum = digest(shown, skipped);
+    json_decref(shown);
+    return sum;
+}
+
 static uint64_t digest_endpoint(json_t *spec)
 {
     return hash_mix64(digest(spec, "spec.backend"));
@@ -115,8 +129,8 @@ static uint64_t digest_endpoint(json_t *spec)
  * Backend is this one plus those of its endpoints. */
 static uint64_t digest_object(const struct kind *kind, const json_t *object)
 {
-    uint64_t sum = digest(value_at(object, "spec"),
-                          is_named(kind, "Backend") ? "spec.endpoints" : kind->secrets);
+    uint64_t sum = digest_shown(value_at(object, "spec"),
+                                is_named(kind, "Backend") ? "spec.endpoints" : kind->secrets);
     sum = hash_mix64(sum) + digest(value_at(object, "metadata.labels"), NULL);
     sum = hash_mix64(sum) + digest(value_at(object, "metadata.annotations"), "." INPUTS_ANNOTATION);
     return hash_mix64(sum) | 1;
@@ -352,8 +366,7 @@ static void set_document(struct ledger *ledger, struct entry *entry, const json_
                         json_sprintf("%" PRIx32, ledger->inputs.listed));
     json_t *spec = value_at(document, "spec");
     const char *hidden = entry->kind->secrets; /* nodes never show these fields */
-    if (ledger->sharing.agent == NULL && hidden != NULL &&
-        digest(spec, hidden) != digest(spec, NULL)) {
+    if (ledger->sharing.agent == NULL && digest_shown(spec, hidden) != digest(spec, NULL)) {
         uint64_t hash = digest(spec, NULL);
         hash = hash_sip64(ledger->hash_key[0], ledger->hash_key[1], &hash, sizeof(hash));
         json_object_set_new(annotations, HASH_ANNOTATION, json_sprintf("%016" PRIx64, hash));

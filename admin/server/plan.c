@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/address_list.h"
+#include "proto/check_secrets.h"
 #include "proto/codec/diff.h"
 #include "proto/codec/json.h"
 #include "proto/compat/unknown.h"
@@ -123,6 +124,19 @@ static bool same_spec(const Skein__Endpoint *a, const Skein__Endpoint *b)
 static const Skein__Endpoint *as_endpoint(const void *message)
 {
     return message;
+}
+
+/* Returns the message, or a copy with the stored credentials of its health check. */
+static const void *with_check_secrets(struct plan *plan, const void *message,
+                                      const struct object *present)
+{
+    if (present == NULL || !check_secrets_exist(message)) {
+        return message;
+    }
+    ProtobufCMessage *copy = message_copy(message);
+    check_secrets_keep(copy, &present->message->base, plan->ignores_secrets);
+    plan_own(plan, NULL, copy);
+    return copy;
 }
 
 static bool is_registered(const Skein__Endpoint *endpoint)
@@ -285,7 +299,7 @@ complete(struct planner *planner, const struct plan_request *request, const stru
 static void add_secret_change(const struct kind *kind, const struct object_message *before,
                               const struct object_message *after, json_t *diff)
 {
-    if (kind->secrets == NULL) {
+    if (kind->secrets == NULL && !check_secrets_exist(&after->base)) {
         return;
     }
     json_t *old = show_stored(kind, before);
@@ -409,7 +423,8 @@ static void plan_put(struct planner *planner, const struct plan_request *request
 {
     CRASH_SCOPE(request->crash_subject);
     const struct object *present = view_find_brief(planner->view, request->kind, request->id);
-    const struct object_message *message = complete(planner, request, present);
+    const struct object_message *message =
+        with_check_secrets(planner->plan, complete(planner, request, present), present);
     if (!planner->requests->restores) {
         plan_check_placeholders(request, planner->plan->ignores_secrets ? NULL : present,
                                 planner->problem);
@@ -455,6 +470,9 @@ static void plan_put(struct planner *planner, const struct plan_request *request
             endpoint_order_show(after, shown);
             json_decref(diff);
             diff = object_diff(before, after);
+            if (present != NULL) {
+                add_secret_change(request->kind, present->message, message, diff);
+            }
             json_decref(before);
             json_decref(after);
         }

@@ -9,6 +9,7 @@
 #include "node/base/socket_path.h"
 #include "node/base/timesrc.h"
 #include "proto/address_list.h"
+#include "proto/check_secrets.h"
 #include "proto/codec/diff.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
@@ -155,6 +156,7 @@ void show_hide(const struct kind *kind, json_t *shown)
 {
     (void)json_object_del(json_object_get(shown, "metadata"), "claims"); /* only export has it */
     (void)json_object_del(json_object_get(shown, "spec"), "packed");     /* of an AddressList */
+    check_secrets_hide(json_object_get(shown, "spec"));
     const char *path = kind->secrets != NULL ? kind->secrets : "";
     while (*path != '\0') {
         size_t len = strcspn(path, " ");

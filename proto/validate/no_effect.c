@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/template.h"
+#include "proto/check_secrets.h"
 #include "proto/codec/json.h"
 #include "proto/managed.h"
 #include "proto/selector.h"
@@ -188,6 +189,16 @@ static void check_hash(struct spec_walk *walk, const void *message)
     }
 }
 
+static void check_probe_secrets(struct spec_walk *walk, const void *message)
+{
+    const char *name = check_secrets_find_missing(message);
+    if (name != NULL) {
+        spec_walk_report(walk, "headers", NULL,
+                         "lacks the value of %.80s, so probes may fail; exports omit secrets",
+                         name);
+    }
+}
+
 static void check_backend(struct spec_walk *walk, const void *message)
 {
     const Skein__BackendSpec *spec = message;
@@ -232,6 +243,7 @@ static const struct spec_rule rules[] = {
     {&skein__error_page__descriptor, check_page},
     {&skein__hash__descriptor, check_hash},
     {&skein__backend_spec__descriptor, check_backend},
+    {&skein__health_check__descriptor, check_probe_secrets},
     {&skein__retries__descriptor, check_retries},
     {0},
 };

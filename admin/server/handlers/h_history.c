@@ -124,7 +124,8 @@ static json_t *public_diff(const struct kind *kind, const json_t *before, const 
 {
     json_t *old = merge_version(kind, before);
     json_t *next = merge_version(kind, after);
-    json_t *full = kind->secrets != NULL ? object_diff(old, next) : NULL;
+    bool may_hide = kind->secrets != NULL || kind_is_backend(kind);
+    json_t *full = may_hide ? object_diff(old, next) : NULL;
     show_hide(kind, old);
     show_hide(kind, next);
     json_t *diff = object_diff(old, next);

@@ -4,6 +4,7 @@
 #include "node/proxy/log/access_capture.h"
 
 #include "node/base/mem.h"
+#include "proto/header_names.h"
 
 #include <string.h>
 
@@ -31,7 +32,33 @@ struct place {
     char *text;
 };
 
-static const struct capture *copy(Skein__Capture *const *from, uint16_t kept, bool lower,
+/* A few bytes tell sessions apart in the log, and do not give one away. */
+static enum capture_mask mask_of_cookie(const char *name, uint32_t max_length)
+{
+    static const char *const words[] = {"auth", "jwt", "remember", "secret",
+                                        "sess", "sid", "token"};
+    for (size_t i = 0; max_length > CAPTURE_SESSION_PREFIX_MAX && i < ARRAY_LEN(words); i++) {
+        if (strcasestr(name, words[i]) != NULL) {
+            return CAPTURE_MASK_ALL;
+        }
+    }
+    return CAPTURE_MASK_NONE;
+}
+
+static enum capture_mask mask_of_header(const char *name)
+{
+    if (strcasecmp(name, "Cookie") == 0) {
+        return CAPTURE_MASK_COOKIES;
+    }
+    if (strcasecmp(name, "Set-Cookie") == 0) {
+        return CAPTURE_MASK_FIRST_COOKIE;
+    }
+    bool is_credential =
+        header_is_credential(name, strlen(name)) || strcasecmp(name, "Proxy-Authorization") == 0;
+    return is_credential ? CAPTURE_MASK_ALL : CAPTURE_MASK_NONE;
+}
+
+static const struct capture *copy(Skein__Capture *const *from, uint16_t kept, bool is_header,
                                   struct place *place)
 {
     const struct capture *first = place->item;
@@ -42,12 +69,13 @@ static const struct capture *copy(Skein__Capture *const *from, uint16_t kept, bo
         size_t len = strlen(from[i]->name);
         for (size_t j = 0; j < len; j++) {
             char c = from[i]->name[j];
-            place->text[j] = lower && c >= 'A' && c <= 'Z' ? (char)(c | 0x20) : c;
+            place->text[j] = is_header && c >= 'A' && c <= 'Z' ? (char)(c | 0x20) : c;
         }
         uint32_t most = from[i]->max_length != 0 ? from[i]->max_length : CAPTURE_LENGTH;
         *place->item = (struct capture){
             .name = place->text,
             .name_len = (uint8_t)len,
+            .mask = is_header ? mask_of_header(from[i]->name) : mask_of_cookie(from[i]->name, most),
             .max_length = (uint16_t)MIN(most, (uint32_t)CAPTURE_LENGTH_MAX),
         };
         place->item++;

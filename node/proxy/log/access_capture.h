@@ -15,9 +15,20 @@ enum {
     CAPTURE_LENGTH_MAX = 4096 /* whatever it says */
 };
 
+enum { CAPTURE_SESSION_PREFIX_MAX = 8 };
+
+/* What the log shows as "***". */
+enum capture_mask : uint8_t {
+    CAPTURE_MASK_NONE,
+    CAPTURE_MASK_ALL,
+    CAPTURE_MASK_COOKIES,      /* the value of each */
+    CAPTURE_MASK_FIRST_COOKIE, /* its attributes stay */
+};
+
 struct capture {
     const char *name; /* lower-case, but for cookies */
     uint8_t name_len;
+    enum capture_mask mask;
     uint16_t max_length;
 };
 

@@ -3,6 +3,7 @@
  * the head is there, the rest follows when the exchange is over. The draft is a chunk of the
  * worker's pool, taken only while the log is on; see access_log.h.
  */
+#include "node/base/log.h"
 #include "node/base/tenant.h"
 #include "node/base/uninitialized.h"
 #include "node/http/cookie.h"
@@ -108,6 +109,38 @@ struct captured_value {
     char text[CAPTURE_LENGTH_MAX];
 };
 
+static void append_value(struct captured_value *value, const struct capture *capture,
+                         const char *text, size_t len)
+{
+    size_t n = MIN(len, capture->max_length - value->len);
+    memcpy(value->text + value->len, text, n);
+    value->len += n;
+}
+
+static void append_masked(struct captured_value *value, const struct capture *capture,
+                          const char *text, size_t len)
+{
+    static atomic_bool has_logged;
+    if (!atomic_load(&has_logged) && !atomic_exchange(&has_logged, true)) {
+        log_info("the access log masks the credentials in a capture", "name=%.*s",
+                 (int)capture->name_len, capture->name);
+    }
+    for (const char *end = text + len; text < end;) {
+        bool has_cookies = capture->mask != CAPTURE_MASK_ALL;
+        const char *next = has_cookies ? memchr(text, ';', (size_t)(end - text)) : NULL;
+        next = next != NULL ? next : end;
+        const char *equals = has_cookies ? memchr(text, '=', (size_t)(next - text)) : NULL;
+        append_value(value, capture, text, equals != NULL ? (size_t)(equals + 1 - text) : 0);
+        append_value(value, capture, "***", 3);
+        size_t plain = (size_t)(end - next);
+        if (capture->mask == CAPTURE_MASK_COOKIES && plain != 0) {
+            plain = 1;
+        }
+        append_value(value, capture, next, plain);
+        text = next + plain;
+    }
+}
+
 static void join_value(struct captured_value *value, const struct capture *capture,
                        const char *text, size_t len)
 {
@@ -116,9 +149,11 @@ static void join_value(struct captured_value *value, const struct capture *captu
         value->len += 2;
     }
     value->any = true;
-    size_t n = MIN(len, capture->max_length - value->len);
-    memcpy(value->text + value->len, text, n);
-    value->len += n;
+    if (capture->mask == CAPTURE_MASK_NONE) {
+        append_value(value, capture, text, len);
+    } else {
+        append_masked(value, capture, text, len);
+    }
 }
 
 static void put_captured(struct exchange *exchange, enum access_item_id id,
@@ -149,13 +184,13 @@ static void capture_field(struct exchange *exchange, enum access_item_id id,
 static void capture_cookie(struct exchange *exchange, const struct h1_head *head, const char *bytes,
                            const struct capture *capture)
 {
-    struct template_value value = cookie_find(head, bytes, capture->name, capture->name_len);
-    if (value.at != NULL) {
-        draft_put(
-            exchange, ACCESS_ITEM_COOKIE,
-            &(const struct access_text){capture->name, capture->name_len},
-            &(const struct access_text){value.at, MIN(value.len, (size_t)capture->max_length)},
-            ACCESS_DRAFT_MAX);
+    struct template_value cookie = cookie_find(head, bytes, capture->name, capture->name_len);
+    if (cookie.at != NULL) {
+        struct captured_value value UNINITIALIZED;
+        value.len = 0;
+        value.any = false;
+        join_value(&value, capture, cookie.at, cookie.len);
+        put_captured(exchange, ACCESS_ITEM_COOKIE, capture, &value);
     }
 }
 
