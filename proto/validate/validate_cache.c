@@ -78,7 +78,7 @@ static void check_parameter(struct faults *faults, const Skein__CacheKey *key, c
 static void check_ignored_header(struct faults *faults, const Skein__CacheKey *key,
                                  const char *name)
 {
-    static const char *const identifying[] = {"Host", "Cookie", "Authorization"};
+    static const char *const identifying[] = {"Host", "Authorization"};
     check_exact(faults, name, "header name");
     for (size_t i = 0; i < ARRAY_LEN(identifying); i++) {
         if (strcasecmp(name, identifying[i]) == 0) {

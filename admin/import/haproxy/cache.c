@@ -123,9 +123,9 @@ static json_t *read_section(struct config *config, const struct rule *use)
                "Skein also stores responses with Vary, one for each variant");
     }
     largest = MIN(largest > 0 ? largest : size / 256, (long long)OBJECT_MAX);
-    return json_pack("{s[i] so sI ss ss}", "statuses", 200, "maxTtl",
-                     json_sprintf("%lds", MIN(seconds, (long)AGE_MAX_S)), "objectBytes",
-                     (json_int_t)largest, "staleIfError", "0s", "lockTimeout", "0s");
+    return json_pack("{s[i] s{s[s]} so sI ss ss}", "statuses", 200, "key", "ignoreHeaders",
+                     "Cookie", "maxTtl", json_sprintf("%lds", MIN(seconds, (long)AGE_MAX_S)),
+                     "objectBytes", (json_int_t)largest, "staleIfError", "0s", "lockTimeout", "0s");
 }
 
 void hap_put_cache(const struct view *view, json_t *spec)

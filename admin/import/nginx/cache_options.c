@@ -133,9 +133,7 @@ static void put_statuses(const struct nginx_cache *cache, json_t *spec, long lon
         }
     }
     REPORT(cache, nginx_cache_setting(cache, "proxy_cache_valid"),
-           "Skein stores only these statuses:%s; their default lifetime does not apply to requests "
-           "with cookies outside the key (see cache.key.ignoreCookies)",
-           stored);
+           "Skein stores only these statuses:%s", stored);
 }
 
 static bool put_lifetimes(const struct nginx_cache *cache, json_t *spec)
@@ -276,6 +274,19 @@ static void report_differences(const struct nginx_cache *cache)
     }
 }
 
+/* nginx shares a response whatever cookies its request has, unless its key names them. */
+static json_t *key_of(const struct nginx_cache *cache)
+{
+    json_t *key = json_pack("{sO*}", "headers", cache->key_headers);
+    for (size_t i = 0; i < json_array_size(cache->key_headers); i++) {
+        if (strcasecmp(text_of(json_array_get(cache->key_headers, i)), "cookie") == 0) {
+            return key;
+        }
+    }
+    put(key, "ignoreHeaders", json_pack("[s]", "Cookie"));
+    return key;
+}
+
 json_t *nginx_cache_spec(const struct nginx_cache *cache, const char *zone)
 {
     json_t *spec = draft_keep(cache->draft, json_object());
@@ -295,9 +306,7 @@ json_t *nginx_cache_spec(const struct nginx_cache *cache, const char *zone)
            "the disk space of zone %s (%s) is left out: each node caches in memory, 256 MiB "
            "unless Settings has cache.sizeBytes",
            zone, size != NULL ? size : "unlimited");
-    if (cache->key_headers != NULL) {
-        put(spec, "key", json_pack("{sO}", "headers", cache->key_headers));
-    }
+    put(spec, "key", key_of(cache));
     long long unused = seconds_of(inactive != NULL ? inactive : "10m");
     if (inactive != NULL || valid_seconds(cache, "200") > unused) {
         REPORT(cache, path,

@@ -44,7 +44,9 @@ static int compile(const struct filter_source *from, void **ret_config, struct e
         .cache = from->catalog->cache,
         .options = {optional_ms(spec->default_ttl), optional_ms(spec->max_ttl),
                     optional_ms(spec->stale_while_revalidate), optional_ms(spec->stale_if_error),
-                    spec->statuses, spec->n_statuses},
+                    spec->statuses, spec->n_statuses,
+                    spec->key != NULL && spec->key->n_cookies != 0},
+        .route = mem_strdup(from->route_name != NULL ? from->route_name : ""),
         .key.spec = spec->key != NULL ? spec->key : &no_key,
         .key.honors_request_directives = !spec->has_request_directives || spec->request_directives,
         .tag_header = spec->tag_header,
@@ -83,6 +85,7 @@ static void free_config(void *arg)
     mem_free(config->key.unique[OF_ROUTE].items);
     mem_free(config->key.edited[OF_ROUTE].items);
     mem_free(config->key.merged[OF_ROUTE].items);
+    mem_free(config->route);
     mem_free(config);
 }
 
@@ -180,8 +183,12 @@ static void explain(const struct filter *filter, const struct cache_query *query
         FILTER_STEP(exchange, "the request is authenticated, so the cache stores and serves only "
                               "responses with public or s-maxage");
     } else if (query->facts.has_cookies) {
-        FILTER_STEP(exchange, "the request has cookies that are not in the key, so the cache "
-                              "stores and serves only responses that state a lifetime or public");
+        FILTER_STEP(exchange,
+                    "the request has cookies that are not in the key, so the cache "
+                    "stores and serves only responses %s",
+                    query->config->options.names_key_cookies
+                        ? "that state a lifetime or public"
+                        : "with public, s-maxage, immutable or Vary: Cookie");
     }
     if (cache_forces_validation(&query->facts)) {
         FILTER_STEP(exchange, "the request makes the cache revalidate its response");

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/cache/cache_fill.h"
 
+#include "node/base/log.h"
 #include "node/base/timesrc.h"
 #include "node/base/uninitialized.h"
 #include "node/proxy/cache/cache_response.h"
@@ -237,6 +238,20 @@ static void store(struct cache_fill *fill)
     unlock(fill, is_fresh ? CACHE_OUTCOME_RETRY : CACHE_OUTCOME_UNSHARED);
 }
 
+/* Once for each version of a route, because its owner may expect a lifetime to be enough. */
+static void log_cookies(const struct cache_fill *fill)
+{
+    static struct log_limit limit;
+    struct cache_config *config = unconst(fill->query->config);
+    uint32_t suppressed = 0;
+    if (!atomic_exchange(&config->has_logged_cookies, true) &&
+        log_limit_pass(&limit, 5, &suppressed)) {
+        log_warn("the cache does not share a response to a request with cookies; mark it public, "
+                 "or set cache.key.ignoreCookies",
+                 "route=%s more=%u", config->route, suppressed);
+    }
+}
+
 static enum cache_refusal evaluate(const struct cache_fill *fill, bool is_ambiguous,
                                    unsigned status, struct http_fields fields,
                                    struct cache_freshness *ret_freshness)
@@ -246,6 +261,10 @@ static enum cache_refusal evaluate(const struct cache_fill *fill, bool is_ambigu
                                       (int64_t)(worker_now(fill->worker) - fill->sent_ms)};
     enum cache_refusal refusal = cache_evaluate(status, fields, &query->facts,
                                                 &query->config->options, clock, ret_freshness);
+    if (refusal == CACHE_REFUSED_COOKIES && ret_freshness->is_explicit &&
+        ret_freshness->lifetime_ms > ret_freshness->age_ms) {
+        log_cookies(fill);
+    }
     if (is_ambiguous) {
         return CACHE_REFUSED_AMBIGUOUS;
     }

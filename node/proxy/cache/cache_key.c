@@ -249,14 +249,7 @@ static bool overrides_request(const struct http_field *field)
 
 static bool is_credential(const struct http_field *field)
 {
-    static const struct cache_text names[] = {
-        NAME("authorization"),   NAME("x-api-key"),       NAME("api-key"),
-        NAME("x-auth-token"),    NAME("apikey"),          NAME("x-api-token"),
-        NAME("x-access-token"),  NAME("access-token"),    NAME("auth-token"),
-        NAME("x-token"),         NAME("private-token"),   NAME("job-token"),
-        NAME("x-session-token"), NAME("x-authorization"),
-    };
-    return is_any(field, names, ARRAY_LEN(names));
+    return header_is_credential(field->name, field->name_len);
 }
 
 static void put_lower(struct buf *out, struct cache_text text)
@@ -346,7 +339,8 @@ static bool is_in_lists(const struct http_field *field, const struct cache_names
 /* Whether an edit puts this header into the key. Those that override the request have own rules. */
 static bool edit_counts(const struct cache_key_rules *rules, const struct http_field *field)
 {
-    return !is_descriptive(field) && !overrides_request(field) && !is_ignored(rules->spec, field) &&
+    return !is_descriptive(field) && !overrides_request(field) &&
+           (!is_ignored(rules->spec, field) || http_field_is(field, "cookie")) &&
            !http_field_is(field, "forwarded") &&
            (!is_in_lists(field, rules->unique, ARRAY_LEN(rules->unique)) ||
             is_in_lists(field, rules->edited, ARRAY_LEN(rules->edited)));
@@ -391,15 +385,16 @@ enum cache_refusal cache_key_read(const struct cache_key_rules *rules,
     (void)buf_putc(key, '\n');
     for (struct http_field field; http_fields_next(&rest, &field);) {
         bool is_named = is_listed(&field, (const char *const *)spec->headers, spec->n_headers);
-        if (is_named || is_merged(rules, &field) ||
-            (overrides_request(&field) && !is_ignored(spec, &field) &&
-             !is_own_port(rules, &field))) {
+        is_named = is_named || is_merged(rules, &field);
+        if (is_named || (overrides_request(&field) && !is_ignored(spec, &field) &&
+                         !is_own_port(rules, &field))) {
             put_header(key, &field);
         }
         if (http_field_is(&field, "forwarded")) {
             put_forwarded(key, cache_value_of(&field));
         } else if (http_field_is(&field, "cookie")) {
-            facts->has_cookies |= !is_named && put_key_cookies(spec, &field, key);
+            bool has_others = !is_named && put_key_cookies(spec, &field, key);
+            facts->has_cookies |= has_others && !is_ignored(spec, &field);
         } else if (http_field_is(&field, "cache-control") && rules->honors_request_directives) {
             has_cache_control = true;
             cache_parse_cache_control(cache_value_of(&field), &facts->directives);

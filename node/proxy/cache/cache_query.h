@@ -13,10 +13,12 @@ struct cache_config {
     struct cache_scope *scope;
     struct cache_options options;
     struct cache_key_rules key;
+    char *route;
     const char *tag_header; /* may be NULL */
     uint64_t object_bytes;
     uint32_t lock_timeout_ms;
-    bool is_retired; /* only open requests keep it; the control thread's */
+    atomic_bool has_logged_cookies; /* see log_cookies in cache_fill.c */
+    bool is_retired;                /* only open requests keep it; the control thread's */
 };
 
 /* One worker's buffers, whose contents last for one call. */

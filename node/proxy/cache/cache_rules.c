@@ -31,7 +31,8 @@ const char *cache_refusal_cause(enum cache_refusal refusal)
 struct response_facts {
     struct cache_directives directives;
     struct cache_text age, date, expires, last_modified;
-    bool has_etag, has_pragma, sets_cookie, varies_on_all, is_stream;
+    bool has_etag, has_pragma, sets_cookie, varies_on_all, varies_on_cookies, is_stream;
+    bool is_immutable;
     unsigned vary_count;
 };
 
@@ -107,9 +108,13 @@ static void read_response(struct http_fields fields, int64_t now_s, struct respo
         facts->sets_cookie |= http_field_is(&field, "set-cookie");
         facts->varies_on_all |=
             http_field_is(&field, "vary") && varies_on_all(value, &facts->vary_count);
+        facts->varies_on_cookies |=
+            http_field_is(&field, "vary") && h1_list_has(value.at, value.len, "cookie");
         facts->is_stream |= http_field_is(&field, "trailer") ||
                             (http_field_is(&field, "content-type") && is_stream_type(value));
     }
+    facts->is_immutable =
+        cache_has(&facts->directives, CACHE_IMMUTABLE) || cache_has(&cdn, CACHE_IMMUTABLE);
     /* A header for this kind of cache replaces Cache-Control and Expires (RFC 9213 2.2). A server
      * may add it to every response, so only "public" in it overrides "private". */
     if (cdn.present != 0 && !cdn.is_malformed) {
@@ -123,8 +128,9 @@ static void read_response(struct http_fields fields, int64_t now_s, struct respo
         facts->expires.at = NULL;
     }
     facts->directives.present |= has_opted_out ? 1U << CACHE_NO_STORE : 0;
-    /* These two count even in a malformed header. */
-    facts->directives.present |= cdn.present & (1U << CACHE_PRIVATE | 1U << CACHE_NO_STORE);
+    /* These count even in a malformed header. */
+    facts->directives.present |= cdn.present & CACHE_LIMITS;
+    facts->directives.present |= surrogate.is_malformed ? surrogate.present & CACHE_LIMITS : 0;
 }
 
 static bool takes_default_ttl(unsigned status)
@@ -272,7 +278,7 @@ static enum cache_refusal check_sharing(const struct cache_freshness *freshness,
     if (request->is_authenticated) {
         return has_lifetime && freshness->is_public ? CACHE_ACCEPTED : CACHE_REFUSED_AUTHENTICATED;
     }
-    bool is_shared = has_lifetime && (freshness->is_public || freshness->is_explicit);
+    bool is_shared = has_lifetime && (freshness->is_public || freshness->suits_any_cookies);
     return is_shared || !request->has_cookies ? CACHE_ACCEPTED : CACHE_REFUSED_COOKIES;
 }
 
@@ -302,6 +308,10 @@ enum cache_refusal cache_evaluate(unsigned status, struct http_fields fields,
         .has_validator = facts.has_etag || facts.last_modified.len != 0,
     };
     freshness.is_explicit = stated_ms > 0 && freshness.lifetime_ms != 0;
+    /* A lifetime alone may be meant for the user's own browser. */
+    freshness.suits_any_cookies =
+        freshness.is_explicit &&
+        (facts.is_immutable || facts.varies_on_cookies || options->names_key_cookies);
     if (stated_ms < 0 && options->default_ttl_ms > 0 && freshness.lifetime_ms != 0) {
         freshness.lifetime_ms += freshness.age_ms; /* the route's lifetime counts from now */
     }

@@ -28,8 +28,8 @@ enum { CACHE_HEAD_MAX = 60000, CACHE_KEY_MAX = 32768, CACHE_TAGS_MAX = 1024, CAC
       "the request is authenticated, and the response is not fresh or has neither public nor "     \
       "s-maxage")                                                                                  \
     X(CACHE_REFUSED_COOKIES, "cookies",                                                            \
-      "the request has cookies that are not in the key, and the response states no lifetime or "   \
-      "is stale")                                                                                  \
+      "the request has cookies that are not in the key, and the response is not fresh or has "     \
+      "none of public, s-maxage and immutable")                                                    \
     X(CACHE_REFUSED_VARY, "vary", "its Vary is *, malformed, over 32 names or changed by a 304")   \
     X(CACHE_REFUSED_STREAM, "stream", "the response is an event stream or announces trailers")     \
     X(CACHE_REFUSED_LIFETIME, "no-lifetime",                                                       \
@@ -58,7 +58,8 @@ struct cache_options {
     int64_t stale_while_revalidate_ms;
     int64_t stale_if_error_ms;
     const uint32_t *statuses;
-    size_t status_count; /* 0: any */
+    size_t status_count;    /* 0: any */
+    bool names_key_cookies; /* the key has the cookies on which responses depend */
 };
 
 /* What the rules need to know of a request. */
@@ -88,9 +89,10 @@ struct cache_freshness {
     int64_t while_revalidating_ms;
     int64_t if_error_ms;
     int64_t if_unreachable_ms;
-    bool is_explicit; /* the response states a lifetime above 0 */
-    bool is_public;   /* authenticated requests may share it */
-    bool is_personal; /* its request had credentials, or cookies that are not in the key */
+    bool is_explicit;       /* the response states a lifetime above 0 */
+    bool suits_any_cookies; /* requests with cookies outside the key may share it */
+    bool is_public;         /* authenticated requests may share it */
+    bool is_personal;       /* its request had credentials, or cookies that are not in the key */
     bool has_validator;
 };
 

@@ -107,6 +107,25 @@ bool cache_parse_date(struct cache_text text, int64_t now_s, int64_t *ret_s)
     return false;
 }
 
+/* What the sender of a malformed text may have meant to forbid stays forbidden. */
+static void add_malformed(struct cache_text text, struct cache_directives *set)
+{
+    static const struct {
+        const char *name;
+        enum cache_directive directive;
+    } limits[] = {
+        {"no-store", CACHE_NO_STORE}, {"no-cache", CACHE_NO_CACHE}, {"private", CACHE_PRIVATE}};
+    set->is_malformed = true;
+    for (; text.len != 0; advance(&text, 1)) {
+        for (size_t i = 0; i < ARRAY_LEN(limits); i++) {
+            size_t len = MIN(text.len, strlen(limits[i].name));
+            if (cache_text_is((struct cache_text){text.at, len}, limits[i].name)) {
+                set->present |= 1U << limits[i].directive;
+            }
+        }
+    }
+}
+
 static void add_directive(struct cache_text member, struct cache_directives *set)
 {
     static const char *const names[CACHE_DIRECTIVES] = {
@@ -123,6 +142,7 @@ static void add_directive(struct cache_text member, struct cache_directives *set
         [CACHE_PROXY_REVALIDATE] = "proxy-revalidate",
         [CACHE_MUST_UNDERSTAND] = "must-understand",
         [CACHE_ONLY_IF_CACHED] = "only-if-cached",
+        [CACHE_IMMUTABLE] = "immutable",
     };
     const char *equals = memchr(member.at, '=', member.len);
     size_t name_len = equals != NULL ? (size_t)(equals - member.at) : member.len;
@@ -132,7 +152,9 @@ static void add_directive(struct cache_text member, struct cache_directives *set
         found++;
     }
     if (found == CACHE_DIRECTIVES || cache_has(set, (enum cache_directive)found)) {
-        set->is_malformed = set->is_malformed || !h1_is_token(name.at, name.len);
+        if (!h1_is_token(name.at, name.len)) {
+            add_malformed(member, set);
+        }
         return;
     }
     set->present |= 1U << found;
@@ -146,7 +168,9 @@ static void add_directive(struct cache_text member, struct cache_directives *set
     int64_t seconds = cache_take_number(&member, CACHE_SECONDS_MAX);
     bool is_valid = seconds >= 0 && member.len == 0 && name.len == name_len;
     set->seconds[found] = is_valid ? (uint32_t)seconds : 0;
-    set->is_malformed = set->is_malformed || !is_valid;
+    if (!is_valid) {
+        add_malformed(member, set);
+    }
 }
 
 /* Some servers separate directives with semicolons, and "private" must count there too. */
@@ -159,8 +183,16 @@ void cache_parse_cache_control(struct cache_text value, struct cache_directives 
 
 void cache_parse_cdn_cache_control(struct cache_text value, struct cache_directives *set)
 {
-    for (struct cache_text item, member;
-         cache_list_next(&value, ",", &item) && cache_list_next(&item, ";", &member);) {
+    for (struct cache_text item; cache_list_next(&value, ",", &item);) {
+        struct cache_text member = {0};
+        struct cache_text parameters = item;
+        if (!cache_list_next(&parameters, ";", &member) || member.at != item.at) {
+            add_malformed(item, set);
+            continue;
+        }
+        struct cache_directives behind = {0}; /* as in "max-age=60; private" */
+        cache_parse_cache_control(parameters, &behind);
+        set->present |= behind.present & CACHE_LIMITS;
         size_t len = 0;
         while (len < member.len &&
                strchr("abcdefghijklmnopqrstuvwxyz0123456789_-.*", member.at[len]) != NULL) {
@@ -171,7 +203,9 @@ void cache_parse_cdn_cache_control(struct cache_text value, struct cache_directi
                       (len == member.len || member.at[len] == '=');
         bool is_quoted_age = len + 1 < member.len && member.at[len + 1] == '"' &&
                              (cache_text_is(name, "max-age") || cache_text_is(name, "s-maxage"));
-        set->is_malformed = set->is_malformed || !is_key || is_quoted_age;
+        if (!is_key || is_quoted_age) {
+            add_malformed(member, set);
+        }
         if (!cache_text_is(member, "public=?0")) { /* a structured field's false */
             add_directive(member, set);
         }
@@ -182,9 +216,13 @@ void cache_parse_surrogate_control(struct cache_text value, struct cache_directi
 {
     for (struct cache_text member; cache_list_next(&value, ",", &member);) {
         struct cache_text directive, target;
-        if (cache_list_next(&member, ";", &directive) &&
-            (!cache_list_next(&member, ";", &target) || cache_text_is(target, CACHE_NAME))) {
+        if (!cache_list_next(&member, ";", &directive)) {
+            continue;
+        }
+        if (!cache_list_next(&member, ";", &target) || cache_text_is(target, CACHE_NAME)) {
             add_directive(directive, set);
+        } else if (cache_text_is(target, "private") || cache_text_is(target, "no-store")) {
+            add_malformed(target, set);
         }
     }
 }

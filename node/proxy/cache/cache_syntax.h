@@ -63,8 +63,12 @@ enum cache_directive {
     CACHE_PROXY_REVALIDATE,
     CACHE_MUST_UNDERSTAND,
     CACHE_ONLY_IF_CACHED,
+    CACHE_IMMUTABLE,
     CACHE_DIRECTIVES,
 };
+
+/* The directives that keep a response from other clients. */
+enum { CACHE_LIMITS = 1U << CACHE_NO_STORE | 1U << CACHE_NO_CACHE | 1U << CACHE_PRIVATE };
 
 struct cache_directives {
     uint32_t present; /* one bit for each */

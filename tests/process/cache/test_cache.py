@@ -261,7 +261,7 @@ def test_a_slow_fetch_does_not_replace_a_later_one(site, lines):
 
 @pytest.mark.parametrize("status", [401, 403, 404, 410, 451])
 def test_a_withdrawn_page_is_not_served_stale(site, status):
-    host = site.serve(response(b"page", "Cache-Control: max-age=1, stale-while-revalidate=600", *EXPIRED))
+    host = site.serve(response(b"page", "Cache-Control: public, max-age=1, stale-while-revalidate=600", *EXPIRED))
     host.get()
     host.respond = lambda _: response(b"", "Cache-Control: no-store", status=status)
     until(lambda: host.get("/", "Cookie: a=b").status == status, "the page is gone")

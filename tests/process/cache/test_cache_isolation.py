@@ -41,6 +41,10 @@ def is_shared(host, first=(), second=(), target="/"):
     (('Cache-Control: max-age=600, private="X-User"',), "private"),
     (("Cache-Control: private", "Surrogate-Control: max-age=600"), "private"),
     ((FRESH, "CDN-Cache-Control: no-store"), "no-store"),
+    *(((FRESH, f"CDN-Cache-Control: {value}"), "private") for value in (
+        "max-age=60, ;, private", "max-age=60; private", "max-age=60 private", ";private", 'public, "private"')),
+    (("Cache-Control: s-maxage=600, x no-store",), "no-store"),
+    (("Surrogate-Control: max-age=600; private",), "private"),
     (("Cache-Control: private", "CDN-Cache-Control: max-age=600"), "private"),
     ((FRESH, "Age: 600, 0"), "no-lifetime"),
     ((FRESH, "Vary: X-A, *"), "vary"),
@@ -101,8 +105,25 @@ def test_access_rules_cors_and_sticky_cookies_apply_to_each_client(site):
         site.api.apply({"kind": "Settings", "metadata": {"name": "default"}, "spec": {}})
 
 
-@pytest.mark.parametrize("cache, lines", [({"defaultTtl": "10m"}, ()), ({}, (MODIFIED,))])
-def test_an_assumed_lifetime_never_applies_to_a_request_with_cookies(site, cache, lines):
+@pytest.mark.parametrize("cache, line", [
+    *(({}, f"Cache-Control: {value}") for value in ("public, max-age=600", "s-maxage=600", "max-age=600, immutable")),
+    ({"key": {"cookies": ["lang"]}}, FRESH), ({"key": {"ignoreCookies": ["*"]}}, FRESH),
+    ({"defaultTtl": "10m", "key": {"ignoreHeaders": ["Cookie"]}}, MODIFIED),
+])
+def test_the_response_or_the_route_may_say_that_cookies_do_not_count(site, cache, line):
+    assert is_shared(site.serve(numbered(line), cache=cache), ["Cookie: session=ann"], ["Cookie: session=bob"])
+
+
+def test_the_log_names_a_route_whose_lifetimes_are_not_enough(site):
+    host = site.serve(numbered(FRESH))
+    assert host.get("/", "Cookie: a=b").cache.endswith("detail=cookies")
+    until(lambda: "does not share a response to a request with cookies" in site.owner.log(), "the log says why")
+
+
+@pytest.mark.parametrize("cache, lines", [({"defaultTtl": "10m"}, ()), ({}, (MODIFIED,)), ({}, (FRESH,)),
+                                          ({}, ("CDN-Cache-Control: max-age=600",)),
+                                          ({"key": {"ignoreCookies": ["_ga*"]}}, (FRESH,))])
+def test_a_lifetime_alone_never_applies_to_a_request_with_cookies(site, cache, lines):
     host = site.serve(numbered(*lines), cache=cache)
     assert not is_shared(host, ["Cookie: session=ann"], [])
     assert is_shared(host) and not is_shared(host, [], ["Cookie: session=ann"]) and is_shared(host)
@@ -206,15 +227,16 @@ def test_a_hit_keeps_a_new_client_on_its_version_of_a_sticky_split(site):
 
 
 @pytest.mark.parametrize("credential", ["Cookie", "Authorization"])
-@pytest.mark.parametrize("lifetime", ["max-age=0", "no-cache", "max-age=5\r\nAge: 9",
-                                      "max-age=0, stale-while-revalidate=600, stale-if-error=600"])
-def test_a_personal_response_that_is_stale_on_arrival_reaches_no_other_client(site, credential, lifetime):
+@pytest.mark.parametrize("lifetime", ["public, max-age=0", "public, no-cache", "public, max-age=5\r\nAge: 9",
+                                      "public, max-age=0, stale-while-revalidate=600, stale-if-error=600",
+                                      "max-age=600, stale-while-revalidate=600, stale-if-error=600"])
+def test_a_personal_response_that_is_stale_or_not_public_reaches_no_other_client(site, credential, lifetime):
     gate = Gate()
 
     def respond(request):
         """As Express does for two files with the same size and time."""
         gate.pass_through()
-        lines = (f"Cache-Control: public, {lifetime}", 'ETag: W/"5-1"', MODIFIED)
+        lines = (f"Cache-Control: {lifetime}", 'ETag: W/"5-1"', MODIFIED)
         user = request.fields.get(credential.lower())
         if user is None:
             return response(b"", status=401)
@@ -239,7 +261,7 @@ def test_a_client_cannot_ask_for_a_stale_response(site):
 
 def test_a_date_alone_validates_nothing_for_a_user(site):
     host = site.serve(lambda request: head(status=304) if "if-modified-since" in request.fields
-                      else response(request.fields["cookie"].encode(), FRESH, MODIFIED))
+                      else response(request.fields["cookie"].encode(), "Cache-Control: public, max-age=600", MODIFIED))
     assert not is_shared(host, ["Cookie: u=ann"], ["Cookie: u=bob", "Cache-Control: no-cache"])
 
 

@@ -79,7 +79,7 @@ def test_nginx_and_its_import_cache_the_same(site):
         ("proxy_cache off;", twice("/fresh"), "--"),
         ("proxy_buffering off;", twice("/fresh"), "--"),
         ("proxy_cache_valid any 10m;", twice("/plain", "/missing", "/private"), "-0-2--"),
-        ("proxy_cache_valid any 10m;", twice("/plain|Cookie: a=1", "/fresh|Authorization: a"), "-0-2", "----"),
+        ("proxy_cache_valid any 10m;", twice("/plain|Cookie: a=1", "/fresh|Authorization: a"), "-0-2", "-0--"),
         ("proxy_cache_valid 200 10m;", twice("/plain", "/missing", "/moved", "/fresh"), "-0-----6"),
         ("proxy_cache_valid 10m; proxy_cache_valid 404 1m;", twice("/moved", "/missing"), "-0-2", "-0--"),
         ("proxy_cache_valid 200 500 1m;", twice("/broken", "/opted-out"), "-0--"),
@@ -182,7 +182,8 @@ def test_nginx_options_and_findings():
                     "whole query", "whole Cookie", "Cache-Status", "X-Accel-Expires", "CDN-Cache-Control"):
         assert subject in notes
     [cache], notes = caches(location("proxy_cache_use_stale updating; proxy_cache_purge $arg_purge;"), code=1)
-    assert cache == {"defaultTtl": "0s", "staleIfError": "0s", "lockTimeout": "0s", "requestDirectives": False}
+    assert cache == {"defaultTtl": "0s", "staleIfError": "0s", "lockTimeout": "0s", "requestDirectives": False,
+                     "key": {"ignoreHeaders": ["Cookie"]}}
     assert "updating is left out" in notes and "error: proxy_cache_purge" in notes
 
 
@@ -192,7 +193,8 @@ def haproxy(rules, section=SECTION):
 
 def test_haproxy_options_and_findings():
     found, notes = caches(haproxy(f"{BOTH}\n http-response set-header X-Cache HIT if !{{ srv_id -m found }}"))
-    assert found == [None, {"statuses": [200], "maxTtl": "300s", "objectBytes": 4096,
+    assert found == [None, {"statuses": [200], "key": {"ignoreHeaders": ["Cookie"]},
+                            "maxTtl": "300s", "objectBytes": 4096,
                             "staleIfError": "0s", "lockTimeout": "0s"}]
     assert "cache.sizeBytes of Settings to 1048576" in notes and "Vary" in notes and "Cache-Status" in notes
     found, notes = caches(haproxy(BOTH, "cache z\n total-max-size 4095\n max-object-size 9000\n process-vary on\n"))

@@ -231,7 +231,9 @@ static void credentials_and_cookies_need_permission(void **state)
         {CC("public") MODIFIED, &with_cookies, CACHE_REFUSED_COOKIES},
         {MODIFIED, &with_cookies, CACHE_REFUSED_COOKIES},
         {CC("max-age=0") ETAG, &with_cookies, CACHE_REFUSED_COOKIES},
-        {CC("max-age=60"), &with_cookies, CACHE_ACCEPTED},
+        {CC("max-age=60"), &with_cookies, CACHE_REFUSED_COOKIES},
+        {CC("max-age=60, immutable"), &with_cookies, CACHE_ACCEPTED},
+        {CC("s-maxage=60"), &with_cookies, CACHE_ACCEPTED},
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         const char *lines = cases[i].lines;
