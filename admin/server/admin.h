@@ -235,6 +235,8 @@ struct admin_ops {
     /* The keys of one of its issuers. Starts a fetch if the latest one began before since_ms. */
     struct admin_issuer_keys (*issuer_keys)(void *ctx, const Skein__AdminIssuer *issuer,
                                             uint64_t since_ms);
+    /* Whether a verified JWT is the ID token of a session that has signed out. May be NULL. */
+    bool (*is_signed_out)(void *ctx, const char *issuer, const char *subject, const char *token);
     /*
      * Bring such objects into force, or delete them, on every node. names: "Kind/name"; NULL: as
      * many as one write takes. done as for commit. RC_NOT_FOUND: not in quarantine; others as

@@ -7,6 +7,7 @@
 #include "admin/server/problem.h"
 #include "node/auth/json_index.h"
 #include "node/auth/jwt.h"
+#include "node/auth/oidc_message.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/validate/admin_auth.h"
@@ -18,7 +19,7 @@
 enum { CLOCK_SKEW_MS = 60000, USER_BYTES_MAX = 255, NAMESPACES_SHOWN = 5 };
 
 /* The claims that name the client to which a token was issued. The first that is present counts. */
-static const char *const client_claims[] = {"azp", "client_id", "appid", NULL};
+static const char *const client_claims[] = {"azp", "client_id", "appid", "cid", NULL};
 
 /* ACCESS_OPEN stands for no role. */
 struct roles {
@@ -166,7 +167,7 @@ static const char *distrust(const Skein__AdminIssuer *issuer, const Skein__Admin
     const char *client = foreign_client_claim(issuer, token);
     if (client != NULL && !names_claim(rule, client)) {
         return "the token was issued to another client, so the rule must also require the claim "
-               "that names it (azp, client_id or appid)";
+               "that names it (azp, client_id, appid or cid)";
     }
     if (names_claim(rule, "email") && !has_verified_email(token)) {
         return "a rule for the claim email needs email_verified to be true";
@@ -229,6 +230,17 @@ static void name_user(struct sign_in *sign_in, const Skein__AdminIssuer *issuer)
     buf_deinit(&text);
 }
 
+/* A sign-out gives the ID token to the browser, as a hint for the provider. */
+static bool is_signed_out(const struct view *view, const struct sign_in *sign_in)
+{
+    char *subject = oidc_subject(&sign_in->token);
+    bool is_ended =
+        subject != NULL && view->ops->is_signed_out != NULL &&
+        view->ops->is_signed_out(view->ctx, sign_in->issuer_url, subject, sign_in->text);
+    mem_free(subject);
+    return is_ended;
+}
+
 int sign_in_new(const struct view *view, const char *token, size_t len,
                 struct sign_in **ret_sign_in, struct err_info *err)
 {
@@ -252,6 +264,10 @@ int sign_in_new(const struct view *view, const char *token, size_t len,
     sign_in->issuer_url = mem_strdup(issuer->issuer);
     sign_in->text = mem_strndup(token, len);
     sign_in->token = result;
+    if (is_signed_out(view, sign_in)) {
+        sign_in_free(sign_in);
+        return err_set(err, RC_AUTH, "the JWT is refused: its session has signed out");
+    }
     name_user(sign_in, issuer);
     sign_in->hint = apply_rules(issuer, &result, &sign_in->roles);
     *ret_sign_in = sign_in;
@@ -361,7 +377,7 @@ bool sign_in_still_holds(const struct view *view, const struct sign_in *sign_in,
     struct jwt_result result = validate(issuer, keys, sign_in->text, strlen(sign_in->text));
     bool is_valid = result.error == NULL;
     jwt_result_deinit(&result);
-    if (!is_valid) {
+    if (!is_valid || is_signed_out(view, sign_in)) {
         return false;
     }
     struct roles roles;

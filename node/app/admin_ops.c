@@ -18,6 +18,7 @@
 #include "node/control/impact/impact.h"
 #include "node/control/incidents/incidents.h"
 #include "node/control/oidc/admin_keys.h"
+#include "node/control/oidc/sign_out_rows.h"
 #include "node/control/ownership/load.h"
 #include "node/control/policy/policies.h"
 #include "node/control/problems/problems.h"
@@ -533,6 +534,7 @@ const struct admin_ops node_admin_ops = {
     .check_token = quarantine_check_token,
     .admin_auth = admin_keys_settings,
     .issuer_keys = admin_keys_find,
+    .is_signed_out = sign_out_rows_have_token,
     .settle = op_settle,
     .let_go = quarantine_let_go,
     .drain_check = members_drain_check,

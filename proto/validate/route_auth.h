@@ -113,4 +113,10 @@ void check_auth_and_mirrors(struct faults *faults, const Skein__RouteSpec *spec)
  * is a shallow copy that has the audiences of `jwt` unless the entry has its own. */
 Skein__JwtIssuer route_jwt_issuer(const Skein__JwtAuth *jwt, size_t index);
 
+/* Whether `audiences` or `emailDomains` is ["*"], which admits what an absent list does. */
+static inline bool auth_list_is_any(char *const *texts, size_t count)
+{
+    return count == 1 && texts[0] != NULL && texts[0][0] == '*' && texts[0][1] == '\0';
+}
+
 #endif

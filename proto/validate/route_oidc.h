@@ -17,6 +17,12 @@ static inline const Skein__OidcAuth *route_oidc(const Skein__RouteSpec *spec)
     return spec != NULL && spec->auth != NULL ? spec->auth->oidc : NULL;
 }
 
+static inline bool route_oidc_limits_domains(const Skein__OidcAuth *spec)
+{
+    return spec->n_email_domains != 0 &&
+           !auth_list_is_any(spec->email_domains, spec->n_email_domains);
+}
+
 /* Returns a text that is equal for the routes that share sessions. The caller frees it. */
 char *route_oidc_identity(const char *route, const Skein__OidcAuth *spec);
 

@@ -33,6 +33,7 @@ enum row_trait {
     X(BAN_ROW_KIND, 43, bans, ROWS_PACKED | ROWS_QUARANTINE_DELETES)                               \
     X(INCIDENT_ROW_KIND, 44, incidents, ROWS_QUARANTINE_DELETES)                                   \
     X(APPROVAL_ROW_KIND, 45, on_demand, ROWS_QUARANTINE_DELETES)                                   \
+    X(SIGN_OUT_ROW_KIND, 46, oidc, ROWS_QUARANTINE_DELETES)                                        \
     X(CRL_ROW_KIND, 47, crls, ROWS_QUARANTINE_DELETES)                                             \
     X(ADMIN_CERT_ROW_KIND, 48, admin_cert, ROWS_NEED_KEYS)
 

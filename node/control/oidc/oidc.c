@@ -11,6 +11,7 @@
 #include "node/control/keys/keyring.h"
 #include "node/control/module/findings.h"
 #include "node/control/module/module.h"
+#include "node/control/oidc/sign_out_rows.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/status/status.h"
 #include "node/control/traffic/reports.h"
@@ -413,6 +414,8 @@ static void start_call(struct oidc *oidc, struct oidc_call *call)
             provider_failure(OIDC_FAILED, request->texts[OIDC_REQUEST_GRANT]);
         oidc_problems_note(oidc, request, result);
         finish_call(call, result);
+    } else if (operation == OIDC_RECORD_END) {
+        sign_out_rows_add(oidc->sign_outs, call);
     } else if (operation == OIDC_REFRESH) {
         oidc_refreshes_submit(oidc->refreshes, call);
     } else {
@@ -458,6 +461,7 @@ static int oidc_new(struct control *control, struct err_info *err UNUSED)
     oidc->port.copy_keys = copy_keys_mt;
     oidc->control = control;
     oidc->refreshes = oidc_refreshes_new(oidc);
+    oidc->sign_outs = sign_out_rows_new(control, &oidc->port);
     (void)pthread_mutex_init(&oidc->lock, NULL);
     (void)pthread_cond_init(&oidc->decided, NULL);
     int status = uv_async_init(&control->loop, &oidc->wakeup, on_wakeup);
@@ -485,7 +489,20 @@ static void oidc_attach(void *self, struct control *control)
     struct oidc *oidc = self;
     oidc->is_serving = true;
     oidc_update_keys(oidc);
+    sign_out_rows_turn(oidc->sign_outs);
     proxy_set_oidc(control->proxy, &oidc->port);
+}
+
+static void oidc_row_changed(void *self, const struct row *row, const struct row *old UNUSED)
+{
+    const struct oidc *oidc = self;
+    sign_out_rows_changed(oidc->sign_outs, row);
+}
+
+static void oidc_turn(void *self, struct control *control UNUSED)
+{
+    const struct oidc *oidc = self;
+    sign_out_rows_turn(oidc->sign_outs);
 }
 
 static void oidc_tick(void *self, struct control *control UNUSED)
@@ -496,6 +513,7 @@ static void oidc_tick(void *self, struct control *control UNUSED)
     }
     oidc_update_keys(oidc);
     oidc_refreshes_tick(oidc->refreshes);
+    sign_out_rows_tick(oidc->sign_outs);
     oidc_problems_tick(oidc);
 }
 
@@ -510,9 +528,10 @@ static void oidc_metrics(const void *self, struct buf *out)
     for (size_t i = 0; i < OIDC_OPERATIONS; i++) {
         for (size_t j = 0; j < OIDC_OUTCOMES; j++) {
             text_sample(out, metric, TEXT_LABELS("operation", operations[i], "result", outcomes[j]),
-                        oidc != NULL ? oidc->counts[i][j] : 0);
+                        oidc->counts[i][j]);
         }
     }
+    sign_out_rows_metrics(oidc->sign_outs, out);
 }
 
 static void oidc_stop(void *self)
@@ -527,6 +546,7 @@ static void oidc_stop(void *self)
     oidc->providers = NULL;
     on_wakeup(&oidc->wakeup);
     oidc_refreshes_stop(oidc->refreshes);
+    sign_out_rows_stop(oidc->sign_outs);
     uv_close((uv_handle_t *)&oidc->wakeup, NULL);
 }
 
@@ -534,6 +554,7 @@ static void oidc_free(void *self)
 {
     struct oidc *oidc = self;
     oidc_refreshes_free(oidc->refreshes);
+    sign_out_rows_free(oidc->sign_outs);
     oidc_problems_free(oidc);
     (void)pthread_mutex_destroy(&oidc->lock);
     (void)pthread_cond_destroy(&oidc->decided);
@@ -551,6 +572,8 @@ MODULE(oidc) = {
     .use_keys = oidc_on_use_keys,
     .attach = oidc_attach,
     .object_changed = oidc_object_changed,
+    .row_changed = oidc_row_changed,
+    .turn = oidc_turn,
     .tick = oidc_tick,
     .ticks_when_retired = true,
     .problems = oidc_find_problems,

@@ -72,6 +72,7 @@ struct oidc {
     bool is_serving;
     struct providers *providers; /* NULL until the first call */
     struct oidc_refreshes *refreshes;
+    struct sign_out_rows *sign_outs;
     struct oidc_problem *problems;
     uint64_t counts[OIDC_OPERATIONS][OIDC_OUTCOMES];
 

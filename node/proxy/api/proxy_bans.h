@@ -30,7 +30,8 @@ typedef bool proxy_wide_visit(void *ctx, const char *list, const struct cidr *en
 void proxy_find_wide_entries(const struct proxy *proxy, const struct cidr_set *networks,
                              proxy_wide_visit *visit, void *ctx);
 
-/* Makes the workers end all traffic of the clients that are banned or in Settings.denyFrom. */
+/* Makes the workers end all traffic of the clients that are banned or in Settings.denyFrom, and the
+ * requests of sessions that have signed out. */
 void proxy_end_blocked_clients(struct proxy *proxy);
 
 #endif

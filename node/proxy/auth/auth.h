@@ -48,4 +48,7 @@ enum reason auth_reject(const struct filter *filter, enum reason reason, const c
 /* A recipient trims a header, which would turn the user "admin " into "admin". */
 bool auth_fits_in_header(const struct buf *value);
 
+/* Whether auth.oidc has admitted the request with a session that has signed out since. */
+bool auth_is_signed_out(struct exchange *exchange);
+
 #endif

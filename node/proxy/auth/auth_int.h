@@ -190,8 +190,10 @@ typedef enum reason oidc_step(struct filter *filter, const struct oidc_record *r
 
 struct oidc_state {
     struct auth_identity identity;
-    struct jwt_result claims;
+    struct jwt_result claims; /* of the session; empty after a refresh */
     struct oidc_cookies cookies;
+    struct sign_out session_key;
+    bool is_signed_out;     /* the request came with a session that has ended */
     struct buf set_cookies; /* fields for the response, whichever it is */
     struct buf evictions;   /* fields that delete the other sessions of the host */
     struct oidc_waiter waiter;
@@ -232,6 +234,11 @@ enum reason oidc_session_store(const struct filter *filter, const struct oidc_re
 void oidc_session_end(const struct filter *filter);
 /* The longest sessionLifetime of the routes that share the session. */
 uint64_t oidc_session_lifetime_ms(const struct exchange *exchange);
+
+/* ---- ended_sessions.c ---- */
+
+/* Reads the claims and the key of the request's session, and drops it if it has signed out. */
+void oidc_session_identify(const struct filter *filter);
 
 /* ---- oidc_sign_in.c ---- */
 

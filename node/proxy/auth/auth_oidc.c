@@ -167,7 +167,9 @@ static enum reason authorize(struct filter *filter)
     const struct oidc_config *config = filter->config;
     const Skein__OidcAuth *spec = config->spec;
     struct oidc_state *state = filter_state(filter, NULL);
-    state->claims = jwt_claims_parse(state->cookies.session->texts[OIDC_SESSION_CLAIMS]);
+    if (state->claims.claims == NULL) {
+        state->claims = jwt_claims_parse(state->cookies.session->texts[OIDC_SESSION_CLAIMS]);
+    }
     state->identity.token = &state->claims;
     (void)auth_accept(filter);
     if (config->checks_email && jwt_claim_contains(&state->claims, "email_verified", "false")) {
@@ -175,7 +177,7 @@ static enum reason authorize(struct filter *filter)
         return auth_reject(filter, REASON_INSUFFICIENT_SCOPE, "the claim email_verified is false");
     }
     const char *denial =
-        spec->n_email_domains != 0
+        route_oidc_limits_domains(spec)
             ? oidc_claims_check_email(&state->claims, spec->email_domains, spec->n_email_domains)
             : NULL;
     enum reason reason = denial != NULL ? auth_reject(filter, REASON_INSUFFICIENT_SCOPE, denial)
@@ -192,6 +194,9 @@ static enum reason check_session(struct filter *filter)
     const struct oidc_state *state = filter_state(filter, NULL);
     const struct oidc_record *session = state->cookies.session;
     uint64_t now_ms = time_wall_ms();
+    if (state->is_signed_out) {
+        return oidc_sign_in(filter, "the session has signed out");
+    }
     if (session == NULL) {
         return oidc_sign_in(filter, state->cookies.chunks != 0 ? "the session cookie is not valid"
                                                                : "the request has no session");
@@ -266,6 +271,7 @@ static enum reason on_request(struct filter *filter)
     }
     (void)filter_save(filter, &initial, sizeof(initial));
     MEM_FREE(*received);
+    oidc_session_identify(filter);
     char storage[OIDC_PATH_MAX + 1];
     if (is_path(filter, oidc_logout_path(exchange->rule, storage))) {
         return oidc_sign_out(filter);

@@ -64,7 +64,7 @@ void oidc_needs_init(struct oidc_config *config, const Skein__RouteSpec *route)
     if (config->checks_email) {
         add_whole_claim(config, "email_verified", strlen("email_verified"));
     }
-    if (spec->n_email_domains != 0) {
+    if (route_oidc_limits_domains(spec)) {
         add_whole_claim(config, "email", strlen("email"));
         add_whole_claim(config, "email_verified", strlen("email_verified"));
         add_need(config, (struct oidc_need){.kind = OIDC_NEEDS_MATCHING_FLAG,
@@ -316,6 +316,7 @@ static void set_session(const struct filter *filter, struct oidc_record *session
     (void)oidc_scope_of(filter, &scope);
     oidc_record_free(state->cookies.session);
     state->cookies.session = session;
+    jwt_result_deinit(&state->claims);
     buf_reset(&state->set_cookies);
     oidc_cookies_put_session(&scope, sealed, age_s, state->cookies.chunks, &state->set_cookies);
     if (session != NULL && state->evictions.len != 0 &&

@@ -485,7 +485,18 @@ static enum reason on_signed_out(struct filter *filter, const struct oidc_record
     return REASON_FIXED_RESPONSE;
 }
 
-/* The cookies are deleted even if the provider does not respond. */
+static enum reason revoke_tokens(struct filter *filter, const struct oidc_record *result UNUSED)
+{
+    const struct oidc_state *state = filter_state(filter, NULL);
+    const struct oidc_record *session = state->cookies.session;
+    const struct oidc_record request = {
+        .numbers = {OIDC_SIGN_OUT},
+        .texts[OIDC_REQUEST_GRANT] =
+            session != NULL ? session->texts[OIDC_SESSION_REFRESH_TOKEN] : ""};
+    return oidc_call(filter, request, on_signed_out);
+}
+
+/* The cookies are deleted even if the disk or the provider does not respond. */
 enum reason oidc_sign_out(struct filter *filter)
 {
     struct oidc_state *state = filter_state(filter, NULL);
@@ -496,16 +507,17 @@ enum reason oidc_sign_out(struct filter *filter)
     struct oidc_scope scope;
     (void)oidc_scope_of(filter, &scope);
     oidc_cookies_put_sign_ins(&scope, 0, &state->set_cookies);
-    if (session != NULL) {
-        oidc_cookies_put_ended(&scope, session->numbers[OIDC_SESSION_START_MS],
-                               oidc_session_lifetime_ms(filter->exchange) / 1000,
-                               &state->set_cookies);
+    if (session == NULL) {
+        return revoke_tokens(filter, NULL);
     }
-    const struct oidc_record request = {
-        .numbers = {OIDC_SIGN_OUT},
-        .texts[OIDC_REQUEST_GRANT] =
-            session != NULL ? session->texts[OIDC_SESSION_REFRESH_TOKEN] : ""};
-    return oidc_call(filter, request, on_signed_out);
+    uint64_t start_ms = session->numbers[OIDC_SESSION_START_MS];
+    oidc_cookies_put_ended(&scope, start_ms, oidc_session_lifetime_ms(filter->exchange) / 1000,
+                           &state->set_cookies);
+    const struct oidc_record request = {.numbers = {OIDC_RECORD_END, [OIDC_END_START_MS] = start_ms,
+                                                    [OIDC_END_USER] = state->session_key.user},
+                                        .texts[OIDC_REQUEST_GRANT] =
+                                            session->texts[OIDC_SESSION_ID_TOKEN]};
+    return oidc_call(filter, request, revoke_tokens);
 }
 
 void oidc_offer_sign_out(const struct filter *filter, const char *why)
@@ -537,7 +549,7 @@ enum reason oidc_explain(const struct filter *filter)
     FILTER_STEP(filter->exchange,
                 "the request needs a session from %s; explain does not check it%s", spec->issuer,
                 spec->n_require != 0 ? ", and one that fails require gets 403" : "");
-    if (spec->n_email_domains != 0) {
+    if (route_oidc_limits_domains(spec)) {
         FILTER_STEP(filter->exchange, "a user without a verified address in emailDomains gets 403");
     }
     if (!may_redirect(filter)) {

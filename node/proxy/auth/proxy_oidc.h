@@ -6,6 +6,7 @@
 #define SKEIN_NODE_PROXY_AUTH_PROXY_OIDC_H
 
 #include "node/auth/oidc_record.h"
+#include "node/auth/sign_outs.h"
 #include "proto/objects.pb-c.h"
 
 #include <stdatomic.h>
@@ -21,7 +22,10 @@ enum oidc_operation {
     OIDC_OPERATIONS,
     OIDC_REPORT = 100, /* contacts no provider; the grant is a text for the status */
     OIDC_KEYS,         /* fetches the key set for the admin API; never leaves the node */
+    OIDC_RECORD_END, /* records a sign-out, and never leaves the node; the grant is the ID token */
 };
+
+enum oidc_end_number { OIDC_END_START_MS = 1, OIDC_END_USER };
 
 enum oidc_request_number {
     OIDC_REQUEST_OPERATION,
@@ -94,10 +98,18 @@ struct proxy_oidc {
     bool (*submit)(struct proxy_oidc *port, struct oidc_call *call); /* false: the node stops */
     void (*copy_keys)(struct proxy_oidc *port, struct oidc_keys *ret_keys);
     _Atomic uint64_t keys_version;
+    _Atomic(struct published_sign_outs *) sign_outs[SIGN_OUT_BUCKETS];
 };
 
 /* Call it before proxy_serve. Every call must be done before proxy_free. */
 void proxy_set_oidc(struct proxy *proxy, struct proxy_oidc *port);
+
+/* Replaces the sign-outs of a bucket, and takes the list. `proxy` is NULL while no worker runs.
+ * Thread: the control thread. */
+void proxy_oidc_set_sign_outs(struct proxy_oidc *port, struct proxy *proxy, unsigned bucket,
+                              struct sign_out_list sorted);
+/* Returns those of the user's bucket, which are valid during this event. */
+struct sign_out_list proxy_oidc_sign_outs(const struct proxy_oidc *port, uint64_t user);
 
 /* Returns 32 hexadecimal digits that are equal for routes that share sessions (mem_free). */
 char *proxy_oidc_id(const char *route, const Skein__OidcAuth *spec);

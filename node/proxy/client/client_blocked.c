@@ -1,6 +1,8 @@
 /*
- * Ends the requests and connections of clients that a ban or Settings.denyFrom now covers.
+ * Ends the requests and connections of clients that a ban or Settings.denyFrom now covers, and
+ * the requests of sessions that have signed out.
  */
+#include "node/proxy/auth/auth.h"
 #include "node/proxy/client/h2_int.h"
 #include "node/proxy/exchange/client_address.h"
 #include "node/proxy/io/socket.h"
@@ -19,6 +21,8 @@ static void end_if_blocked(struct exchange *exchange, const struct addr *peer)
                              : REASON_NONE;
     if (reason != REASON_NONE) {
         exchange_answer(exchange, reason);
+    } else if (exchange != NULL && auth_is_signed_out(exchange)) {
+        exchange_answer(exchange, REASON_UNAUTHORIZED);
     }
 }
 

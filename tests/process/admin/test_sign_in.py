@@ -7,11 +7,13 @@ from types import SimpleNamespace
 
 import jwt
 import pytest
+import yaml
 
 from support.api import backend, documents, route
 from support.client import request
 from support.cluster import Cluster
 from support.echo import Echo
+from support.files import TOP
 from support.oidc import MockProvider, Visitor
 from support.ports import free_port
 from support.wait import until
@@ -81,6 +83,9 @@ def test_nothing_is_granted_by_default(world):
     ({"groups": None, "email": "boss@example.com", "email_verified": True}, 200, '"admin"'),
     ({"aud": ["app", "account"], "azp": "wiki"}, 403, "another client"),
     ({"client_id": "wiki"}, 403, "another client"),
+    ({"appid": "wiki"}, 403, "another client"),
+    ({"cid": "wiki"}, 403, "another client"),
+    ({"cid": "app"}, 200, '"admin"'),
     ({"azp": "app"}, 200, '"admin"'),
     ({"azp": "bot"}, 200, '"namespace":"ci"'),
     ({"sub": "a\x1b[2J\nb"}, 200, "staff:a?[2J?b"),
@@ -89,6 +94,23 @@ def test_nothing_is_granted_by_default(world):
 def test_claims(world, claims, status, words):
     answer = world.call("GET", "/v1", **{"groups": ["ops"], **claims})
     assert answer.status == status and words in answer.text, answer.text
+
+
+@pytest.mark.parametrize("name, push, others", [
+    ("github", {"repository_id": "123456", "ref": "refs/heads/main", "event_name": "push"},
+     [{"repository_id": "7"}, {"ref": "refs/tags/main"},
+      *({"event_name": event} for event in ("pull_request_target", "workflow_run", "issue_comment"))]),
+    ("gitlab", {"project_id": "123456", "ref": "main", "ref_path": "refs/heads/main", "pipeline_source": "push"},
+     [{"project_id": "7"}, {"ref_path": "refs/tags/main"}, {"ref": "a", "ref_path": "refs/heads/a"},
+      *({"pipeline_source": source} for source in ("merge_request_event", "external_pull_request_event", "trigger"))]),
+])
+def test_the_guides_rules_for_ci_admit_only_pushes_to_the_branch(world, name, push, others):
+    page = (TOP / "docs/guides/admin-sign-in.md").read_text()
+    [issuer] = [one for one in yaml.safe_load(page.split("```yaml")[1].split("```")[0]) if one["name"] == name]
+    world.api.put("settings", "default", {"adminAuth": {"issuers": [{**issuer, "issuer": world.provider.issuer}]}})
+    push = {**push, "aud": issuer["audiences"][0]}
+    assert world.call("GET", "/v1", **push).json()["user"]["roles"] == {"shop": "editor"}
+    assert [world.call("GET", "/v1", **{**push, **other}).status for other in others] == [403] * len(others)
 
 
 def test_forged_tokens_are_refused(world):
