@@ -135,6 +135,10 @@ static const struct feature {
     {"0.5.0", "Route", "aliases", "[[]*"},
     {"0.5.0", "Route", "aliases", IPV4_HOST, .with = "tls.acme"},
     {"0.5.0", "Policy", "hosts", "[[]*"},
+    {"0.7.0", "Route", "cache.key.ignoreHeaders", COOKIE},
+    {"0.7.0", "Route", "auth.jwt.audiences", "[*]"},
+    {"0.7.0", "Route", "auth.jwt.issuers.audiences", "[*]"},
+    {"0.7.0", "Route", "auth.oidc.emailDomains", "[*]"},
     {"0.4.0", "Route", "cache", NULL, .with = "waf"}, /* the combination crashes 0.3 */
     {"0.4.0", "Route", "auth.forward.signIn", "*%{match.*"},
     {"0.4.0", "Route", "auth.forward.signInParameter", ""},

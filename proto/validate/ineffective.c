@@ -68,9 +68,27 @@ static void check_access(struct spec_walk *walk, char *const *allow, size_t allo
     check_access(walk, (spec)->allow_from, (spec)->n_allow_from, (spec)->deny_from,                \
                  (spec)->n_deny_from)
 
+static void check_senders(struct spec_walk *walk, bool has_proxy_protocol, size_t peer_count)
+{
+    if (has_proxy_protocol && peer_count == 0) {
+        spec_walk_report(
+            walk, "proxyProtocol", NULL,
+            "lets every peer claim any client address; list your load balancers in "
+            "allowPeers, or write allowPeers: [0.0.0.0/0, \"::/0\"] if only they can connect");
+    }
+}
+
+static void check_listener(struct spec_walk *walk, const void *message)
+{
+    const Skein__ListenerSpec *spec = message;
+    check_senders(walk, spec->has_proxy_protocol && spec->proxy_protocol, spec->n_allow_peers);
+}
+
 static void check_tcp_route(struct spec_walk *walk, const void *message)
 {
-    CHECK_ACCESS(walk, (const Skein__TcpRouteSpec *)message);
+    const Skein__TcpRouteSpec *spec = message;
+    CHECK_ACCESS(walk, spec);
+    check_senders(walk, spec->has_proxy_protocol && spec->proxy_protocol, spec->n_allow_peers);
 }
 
 static void check_udp_route(struct spec_walk *walk, const void *message)
@@ -165,6 +183,20 @@ static void check_jwt(struct spec_walk *walk, const void *message)
         spec_walk_report(walk, "secret", NULL,
                          "is a public key, with which anyone could sign tokens, so every request "
                          "gets 401; use jwks or jwksFrom");
+    }
+    if (jwt->n_audiences != 0) {
+        return;
+    }
+    static const char no_audiences[] =
+        "is missing, so tokens for other applications pass; list the values of the claim aud that "
+        "name this one, or write [\"*\"] for any";
+    if (jwt->n_issuers == 0) {
+        spec_walk_report(walk, "audiences", NULL, no_audiences);
+    }
+    for (size_t i = 0; i < jwt->n_issuers; i++) {
+        if (jwt->issuers[i]->n_audiences == 0) {
+            spec_walk_report(walk, "audiences", jwt->issuers[i]->issuer, no_audiences);
+        }
     }
 }
 
@@ -282,7 +314,10 @@ static bool has_address_pattern(const Skein__ClaimRequirement *rule)
 static void check_oidc(struct spec_walk *walk, const void *message)
 {
     const Skein__OidcAuth *oidc = message;
+    bool has_rule = oidc->n_email_domains != 0;
     for (size_t i = 0; i < oidc->n_require; i++) {
+        const char *claim = oidc->require[i]->claim;
+        has_rule |= claim == NULL || strcmp(claim, "email_verified") != 0;
         if (has_address_pattern(oidc->require[i])) {
             char field[FIELD_SIZE];
             snprintf(field, sizeof(field), "require[%zu]", i);
@@ -290,6 +325,11 @@ static void check_oidc(struct spec_walk *walk, const void *message)
                              "compares whole values, so a pattern such as *@example.com matches "
                              "no user; use auth.oidc.emailDomains");
         }
+    }
+    if (!has_rule) {
+        spec_walk_report(walk, "emailDomains", NULL,
+                         "is missing, so every account of the provider gets in; list your domains, "
+                         "name users or groups in require, or write [\"*\"] for anyone");
     }
 }
 
@@ -299,6 +339,7 @@ void ineffective_find(const struct object_message *message,
 {
     static const struct spec_rule rules[] = {
         {&skein__route_spec__descriptor, check_route},
+        {&skein__listener_spec__descriptor, check_listener},
         {&skein__tcp_route_spec__descriptor, check_tcp_route},
         {&skein__udp_route_spec__descriptor, check_udp_route},
         {&skein__value_match__descriptor, check_condition},

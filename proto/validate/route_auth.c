@@ -221,6 +221,9 @@ Skein__JwtIssuer route_jwt_issuer(const Skein__JwtAuth *jwt, size_t index)
         issuer.audiences = jwt->audiences;
         issuer.n_audiences = jwt->n_audiences;
     }
+    if (auth_list_is_any(issuer.audiences, issuer.n_audiences)) {
+        issuer.n_audiences = 0;
+    }
     return issuer;
 }
 
@@ -517,18 +520,6 @@ void route_check_kept_keys(const ProtobufCMessage *now, const ProtobufCMessage *
 
 /* ---- warnings ---- */
 
-/* A provider whose keys are fetched usually signs tokens for other applications too. */
-static bool lacks_audiences(const Skein__JwtAuth *jwt)
-{
-    bool lacks = jwt->n_issuers == 0 && jwt->jwks_from != NULL;
-    for (size_t i = 0; i < jwt->n_issuers; i++) {
-        struct route_jwt_keys own = route_issuer_keys(jwt->issuers[i]);
-        bool fetches = (route_jwt_key_fields(own) != 0 ? own.source : jwt->jwks_from) != NULL;
-        lacks = lacks || (fetches && jwt->issuers[i]->n_audiences == 0);
-    }
-    return lacks && jwt->n_audiences == 0;
-}
-
 /* Whether an htpasswd text has only blank lines and comments. */
 static bool has_no_entries(const char *users)
 {
@@ -549,7 +540,6 @@ enum auth_defect {
     AUTH_ISSUER_WITHOUT_KEYS,
     AUTH_JWT_WITHOUT_KEYS,
     AUTH_PUBLIC_SECRET,
-    AUTH_NO_AUDIENCES,
 };
 
 static const struct {
@@ -566,9 +556,6 @@ static const struct {
     [AUTH_JWT_WITHOUT_KEYS] = {true, "auth.jwt has no jwks, jwksFrom, publicKeys or secret, so "
                                      "every request gets 401; exports omit secrets"},
     [AUTH_PUBLIC_SECRET] = {true, NULL}, /* ineffective.c reports it */
-    [AUTH_NO_AUDIENCES] =
-        {false,
-         "auth.jwt.audiences is empty, so tokens issued for other applications are accepted"},
 };
 
 /* Returns the first defect. *ret_key is the index of the key for AUTH_KEY_WITHOUT_SECRET. */
@@ -594,7 +581,7 @@ static enum auth_defect find_defect(const Skein__RouteAuth *auth, size_t *ret_ke
     if (auth->jwt != NULL && auth->jwt->secret != NULL && public_key_in_text(auth->jwt->secret)) {
         return AUTH_PUBLIC_SECRET;
     }
-    return auth->jwt != NULL && lacks_audiences(auth->jwt) ? AUTH_NO_AUDIENCES : AUTH_SOUND;
+    return AUTH_SOUND;
 }
 
 bool route_auth_refuses_all(const Skein__RouteSpec *spec)

@@ -44,14 +44,15 @@ static void check_provider_url(struct faults *faults, const char *issuer, const 
 
 static void check_email_domains(struct faults *faults, const Skein__OidcAuth *oidc)
 {
-    for (size_t i = 0; i < oidc->n_email_domains; i++) {
+    for (size_t i = 0; route_oidc_limits_domains(oidc) && i < oidc->n_email_domains; i++) {
         char *domain = mem_strdup(oidc->email_domains[i] != NULL ? oidc->email_domains[i] : "");
         for (char *at = domain; *at != '\0'; at++) {
             *at = (char)tolower((unsigned char)*at);
         }
         size_t item = faults_enter_item(faults, "emailDomains", i);
         if (!name_is_dns(domain, strlen(domain))) {
-            fault_add(faults, "expected a domain such as example.com, without @ or a wildcard");
+            fault_add(faults, "expected a domain such as example.com, without @ or a wildcard; "
+                              "\"*\" alone admits anyone");
         }
         faults_leave(faults, item);
         mem_free(domain);

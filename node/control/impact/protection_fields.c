@@ -319,7 +319,8 @@ const char *rule_issuers(const struct field_change *change)
             }
             is_known = true;
             if (change->row->number == 1 && accepts_more(old.audiences, next.audiences)) {
-                return next.audiences.count == 0 ? REMOVED_TEXT : "would accept more";
+                return next.audiences.count == 0 && after->n_audiences == 0 ? REMOVED_TEXT
+                                                                            : "would accept more";
             }
         }
         if (change->row->number == 0 && !is_known) {
@@ -851,8 +852,11 @@ const char *rule_listeners(const struct field_change *change)
 
 const char *rule_email_domains(const struct field_change *change)
 {
-    if (change->before.count == 0 || change->after.count == 0) {
-        return change->before.count != 0 ? REMOVED_TEXT : NULL;
+    if (change->before.count == 0 || text_list_has(list_before(change), "*")) {
+        return NULL;
+    }
+    if (change->after.count == 0) {
+        return REMOVED_TEXT;
     }
     return text_list_is_within(list_after(change), list_before(change)) ? NULL : WEAKER_TEXT;
 }

@@ -19,7 +19,8 @@ class ProtectedHost:
         self.api.apply(backend(self.name, self.app.address))
 
     def route(self, suffix="", spec=None, **oidc):
-        auth = {"oidc": {"issuer": self.provider.issuer, "clientId": "app", "clientSecret": "hidden", **oidc}}
+        auth = {"oidc": {"issuer": self.provider.issuer, "clientId": "app", "clientSecret": "hidden",
+                         **({} if "require" in oidc else {"emailDomains": ["*"]}), **oidc}}
         return route(self.name + suffix, self.host, self.name, auth=auth, **(spec or {}))
 
     def serve(self, *routes):

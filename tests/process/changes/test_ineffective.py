@@ -2,6 +2,7 @@
 
 import copy
 
+import jwt
 import pytest
 
 from support.api import backend, documents, policy, route, tcp_route
@@ -11,7 +12,9 @@ from support.restrictions import SAMPLES
 from support.site import Site
 
 AUTH, ALLOW = SAMPLES["auth"], SAMPLES["allowFrom"]
-JWT = {"secret": "0123456789abcdef" * 4}
+SECRET = {"secret": "0123456789abcdef" * 4}
+JWT = {**SECRET, "audiences": ["app"]}
+OIDC = {"issuer": "http://127.0.0.1:9", "clientId": "app", "clientSecret": ""}
 PORT = free_port()
 
 
@@ -83,6 +86,17 @@ def test_a_patch_removes_a_rule_only_with_null(site):
     ("spec.tls.clientAuth.policy", client_auth(policy="Unverified", subjects=["CN=app"])),
     ("spec.auth.basic.users", web(auth={"basic": {"users": "u:MyPassword123"}})),
     ("spec.route.auth.basic.users", policy("site", {"auth": {"basic": {"users": "u:MyPassword123"}}})),
+    ("spec.auth.jwt.audiences", web(auth={"jwt": SECRET})),
+    ("spec.auth.jwt.audiences",
+     web(auth={"jwt": {**SECRET, "issuers": [{"issuer": "a", "audiences": ["app"]}, {"issuer": "b"}]}})),
+    ("spec.route.auth.jwt.audiences", policy("site", {"auth": {"jwt": SECRET}})),
+    ("spec.auth.oidc.emailDomains", web(auth={"oidc": OIDC})),
+    ("spec.auth.oidc.emailDomains",
+     web(auth={"oidc": {**OIDC, "require": [{"claim": "email_verified", "values": ["true"]}]}})),
+    ("spec.route.auth.oidc.emailDomains", policy("site", {"auth": {"oidc": OIDC}})),
+    ("spec.proxyProtocol", tcp_route("db", PORT, "app", proxyProtocol=True)),
+    ("spec.proxyProtocol",
+     {"kind": "Listener", "metadata": {"name": "l"}, "spec": {"port": PORT, "proxyProtocol": True}}),
     ("spec.denyMethods", web(denyMethods=["PUT|DELETE"])),
     ("spec.denyFrom", web(denyFrom=["0.0.0.0/0"])),
     ("spec.allowFrom", web(denyFrom=["0.0.0.0/0", "::/0"], **ALLOW)),
@@ -103,6 +117,10 @@ def test_a_stored_rule_stays_and_raises_a_problem(site, path, document):
 @pytest.mark.parametrize("document", [
     web(denyFrom=[], denyMethods=[], rateLimits=[]),
     web(path="/files/*"),
+    web(auth={"jwt": {**SECRET, "audiences": ["*"]}}),
+    web(auth={"jwt": {**SECRET, "issuers": [{"issuer": "a", "audiences": ["app"]}]}}),
+    web(auth={"oidc": {**OIDC, "emailDomains": ["*"]}}),
+    tcp_route("db", PORT, "app", proxyProtocol=True, allowPeers=["0.0.0.0/0", "::/0"]),
     web(path="/admin(/.*)?", pathType="Regex", **AUTH),
     web(path="/$metadata", **AUTH),
     web(denyFrom=["::/0"]),
@@ -115,6 +133,25 @@ def test_a_stored_rule_stays_and_raises_a_problem(site, path, document):
 ])
 def test_a_rule_that_works_passes(site, document):
     site.api.apply(document, "?strict")
+
+
+@pytest.mark.parametrize("method, fields, name, narrow", [("jwt", SECRET, "audiences", "app"),
+                                                          ("oidc", OIDC, "emailDomains", "example.com")])
+def test_a_star_is_as_wide_as_no_list(site, method, fields, name, narrow):
+    def rule(*values):
+        return web(auth={method: {**fields, **({name: list(values)} if values else {})}})
+
+    site.apply(rule())
+    site.api.apply(rule("*"), "?strict")
+    site.api.apply(rule(narrow), "?strict")
+    assert f"spec.auth.{method}.{name}" in site.api.apply(rule("*"), "?strict", expect=409).text
+
+
+def test_any_audience_admits_tokens_with_and_without_one(site):
+    site.apply(route("web", "a.test", respond={}, auth={"jwt": {**SECRET, "audiences": ["*"]}}))
+    for claims in ({}, {"aud": "other"}):
+        token = jwt.encode({"exp": 2**32, **claims}, SECRET["secret"], "HS256")
+        assert site.owner.get("a.test", headers={"Authorization": f"Bearer {token}"}).status == 200
 
 
 def test_an_export_is_listed_by_validate_and_applies_with_the_flag(site):

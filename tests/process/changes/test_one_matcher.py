@@ -247,6 +247,7 @@ def test_a_listener_that_shadows_the_nodes_own(site):
 
 def test_status_knows_which_route_takes_an_oidc_callback(site):
     login = {"auth": {"oidc": {"issuer": f"http://127.0.0.1:{site.owner.http_port}", "clientId": "a",
+                               "emailDomains": ["*"],
                                "clientSecret": "", "callbackPath": "/app/back"}}}
     for specs, is_lost in (({"a": regex("/app/.*", **login)}, False),
                            ({"a": {"path": "/app", **login}, "b": regex(".*/back")}, True)):

@@ -37,7 +37,7 @@ def api_key(key):
 
 
 def oidc(secret):
-    return {"oidc": {"issuer": "https://127.0.0.1:1", "clientId": "a", "clientSecret": secret}}
+    return {"oidc": {"issuer": "https://127.0.0.1:1", "clientId": "a", "clientSecret": secret, "emailDomains": ["*"]}}
 
 
 def token(node, name, *options):
@@ -188,7 +188,7 @@ def test_a_stored_placeholder_serves_and_is_reported(make_cluster):
 
 def with_secret(text):
     settings = thing("Settings", "default", tracing={"url": "http://127.0.0.1:1", "headers": f"a={text}"})
-    return [site("d1", {"jwt": {"secret": text}}), site("d2", api_key(text)), site("d3", oidc(text)),
+    return [site("d1", {"jwt": {"secret": text, "audiences": ["a"]}}), site("d2", api_key(text)), site("d3", oidc(text)),
             site("d4", {"basic": {"users": f"a:{{PLAIN}}{text}"}}), settings]
 
 
@@ -218,7 +218,7 @@ def test_the_diff_of_a_viewer_is_the_same_for_a_right_and_a_wrong_secret(node):
 def test_a_namespace_viewer_needs_no_secrets(node, tmp_path):
     viewer = token(node, "n", "--role", "viewer", "-n", "default")
     unset = {"fromEnv": "UNSET"}
-    objects = [site("n1", {"jwt": {"secret": unset}}), site("n2", {"basic": {"users": unset}}),
+    objects = [site("n1", {"jwt": {"secret": unset, "audiences": ["a"]}}), site("n2", {"basic": {"users": unset}}),
                site("n3", api_key(unset)),
                thing("Certificate", "n", chain={"fromFile": Pki(tmp_path).leaf("n.test").cert}, key=unset)]
     result = node.ctl("diff", "--strict", "-f", "-", stdin=documents(*objects), env=viewer)
