@@ -76,6 +76,17 @@ bool cookie_patterns_overlap(const char *a, const char *b)
     return a == NULL || b == NULL || overlap(a, b, false);
 }
 
+bool header_is_verified_by_endpoint(const char *name)
+{
+    return strcasecmp(name, "Authorization") == 0 || strcasecmp(name, "Cookie") == 0;
+}
+
+bool header_edit_passes_certificate(const Skein__HeaderAction *edit)
+{
+    return edit->action != SKEIN__HEADER_ACTION__ACTION__Add && edit->value != NULL &&
+           strstr(edit->value, "%{cert.") != NULL;
+}
+
 const char *header_edit_name(const Skein__HeaderAction *edit)
 {
     if (edit->name_pattern != NULL) {

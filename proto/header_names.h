@@ -16,6 +16,12 @@ bool cookie_patterns_overlap(const char *a, const char *b);
 /* Whether applications commonly take credentials in this header. */
 bool header_is_credential(const char *name, size_t len);
 
+/* Authorization and Cookie hold credentials, which no endpoint takes for the word of a node. */
+bool header_is_verified_by_endpoint(const char *name);
+
+/* Whether the edit gives the endpoint a part of the client's certificate as the only value. */
+bool header_edit_passes_certificate(const Skein__HeaderAction *edit);
+
 /* Returns the edit's name or pattern, or "" for an invalid edit without both. */
 const char *header_edit_name(const Skein__HeaderAction *edit);
 /* Whether the edit applies to this header, or to all headers of this pattern. */

@@ -22,6 +22,9 @@
 #define INCOMPLETE_ERRORS       "errors-"
 #define INCOMPLETE_CERTIFICATES "certificates-"
 
+/* Marks Settings or a Namespace into which an upgrade has written trust; see kept_trust.h. */
+#define UPGRADE_ANNOTATION "skein.dev/kept-from"
+
 /* In the Content-Type of an apply that has only a part of a manifest. Older nodes ignore it. */
 #define PART_PARAMETER "; part=true"
 

@@ -56,6 +56,13 @@ X(TlsMaterialOutdated, TlsMaterialOutdated, WARNING, PROBLEM_IS_EVIDENT,
 X(CrlFetchFailing, CrlFetchFailing, WARNING, 0,
   "The cluster cannot fetch a CRL, and has none or one that is getting old.",
   "Repair the server or `clientAuth.crlUrls`. Clients are refused once the list has expired.")
+X(ForwardedKept, ForwardedKept, WARNING, 0,
+  "An upgrade has kept `forwarded: Append`, with which applications get the forwarded headers of any client.",
+  "Check that the addresses are your proxies. Then set `forwarded: Trusted` in Settings, and list them in `trustedProxies`. "
+  "To keep `Append`, remove the annotation `skein.dev/kept-from`.")
+X(GrantsKept, GrantsKept, WARNING, PROBLEM_IS_EVIDENT,
+  "An upgrade has granted tenants the local or protected addresses that they used.",
+  "Review `grants` in `skeinctl describe KIND NAME`, and remove the annotation `skein.dev/kept-from`.")
 X(ProblemsOmitted, ProblemsOmitted, WARNING, 0,
   "A node has found more problems than it can list.",
   "Repair those that are listed. `skeinctl get --troubled` has no such limit.")

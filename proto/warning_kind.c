@@ -33,6 +33,7 @@ static const char *const names[] = {
     [WARNING_TRAFFIC] = "traffic",
     [WARNING_IMPORT] = "import",
     [WARNING_INEFFECTIVE] = "ineffective",
+    [WARNING_SECRET] = "secret",
     [WARNING_UNCHECKED] = "unchecked",
 };
 
@@ -52,6 +53,8 @@ const char *warning_kind_cure(enum warning_kind kind)
         [WARNING_SECOND_HOST] = "give the further host or port the same protection",
         [WARNING_TRAFFIC] =
             "correct the cause first, or change or delete those routes in this write",
+        [WARNING_SECRET] =
+            "move the header from Settings to a Policy of each namespace that needs it",
         [WARNING_UNCHECKED] = "split the write, or keep the fields that this version does not know",
     };
     if (kind == WARNING_IMPORT || kind == WARNING_INEFFECTIVE) {

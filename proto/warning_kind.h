@@ -37,6 +37,7 @@ enum warning_kind {
     WARNING_TRAFFIC,
     WARNING_IMPORT,
     WARNING_INEFFECTIVE,
+    WARNING_SECRET,
     WARNING_UNCHECKED, /* the last one; it may hide any other, so it cannot be accepted */
 };
 

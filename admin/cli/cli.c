@@ -192,9 +192,14 @@ const struct command commands[] = {
      NULL},
     {"token", HELP_SECURITY, "create --role ROLE NAME | list | get NAME... | revoke NAME...",
      "Manage API tokens.",
-     OPTION_OUTPUT | OPTIONS_ACK | OPTION_NAMESPACE | OPTION_ROLE | OPTION_EXPIRES |
-         OPTION_DESCRIPTION,
+     OPTION_OUTPUT | OPTIONS_ACK | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_ROLE |
+         OPTION_EXPIRES | OPTION_DESCRIPTION | OPTION_ACCEPT,
      1, ARGS_WORDS_MAX, cmd_token, "The secret of a new token is shown only once."},
+    {"grant", HELP_SECURITY, "NAMESPACE GRANT...",
+     "Let the tenants of a namespace use a host or an address.", OPTIONS_WRITE, 2, ARGS_WORDS_MAX,
+     cmd_grant,
+     "A grant is a host, a wildcard, a local network, or the `ADDRESS:PORT` of another namespace's "
+     "endpoint. `skeinctl edit namespace NAME` removes one."},
     {"admin-cert", HELP_SECURITY, "[rotate --force]",
      "Show or replace the cluster's shared admin certificate.", OPTION_OUTPUT | OPTION_FORCE, 0, 1,
      cmd_admin_cert,

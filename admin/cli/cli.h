@@ -264,6 +264,7 @@ int cli_run_nagios(int argc, char **argv, FILE *out, FILE *err,
                    int (*run)(int argc, char **argv, FILE *out, FILE *err));
 int cmd_incidents(struct cli *cli); /* cmd_incidents.c */
 int cmd_alerts(struct cli *cli);
+int cmd_grant(struct cli *cli); /* cmd_grant.c */
 int cmd_token(struct cli *cli); /* cmd_token.c */
 int cmd_admin_cert(struct cli *cli);
 int cmd_audit(struct cli *cli);

@@ -78,7 +78,9 @@ static const struct special_option {
     {"cluster", OPTION_OUTPUT, "-o, --output FORM",
      "Output format: `table`, `wide`, `json` or `yaml`."},
     {"token", OPTION_NAMESPACE, "-n, --namespace NAMESPACE",
-     "Restrict the new token to this namespace. Default: no restriction."},
+     "Restrict the new token to this namespace. Default: that of the context, or else no "
+     "restriction."},
+    {"token", OPTION_ALL_NAMESPACES, "-A, --all-namespaces", "Make a token for the whole cluster."},
     {"admin-cert", OPTION_FORCE, "--force", "Confirm the rotation."},
     {"audit", OPTION_SINCE, "--since WHEN", "Start this long ago, such as `1h`, or at this time."},
     {"audit", OPTION_LIMIT, "--limit COUNT", "Show at most this many records. Default: 50."},

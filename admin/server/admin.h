@@ -381,6 +381,7 @@ MUST_CHECK int admin_set_tls(struct admin *admin, const struct admin_tls *tls,
 
 /* The TCP address in use (for port 0); unset when there is none. */
 void admin_listen_addr(const struct admin *admin, struct addr *ret_addr);
+bool admin_has_tls(const struct admin *admin);
 void admin_monitoring_addr(const struct admin *admin, struct addr *ret_addr);
 
 /* An object changed or went (deleted: object is its last form): feeds /v1/watch. */

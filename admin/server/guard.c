@@ -17,6 +17,7 @@
  */
 #include "admin/server/auth.h"
 #include "admin/server/server.h"
+#include "node/base/ascii.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
@@ -115,6 +116,19 @@ static bool host_is_local(const struct h1_head *head)
            strcmp(name, local + 1) == 0 || (len > skip && strcmp(name + len - skip, local) == 0);
 }
 
+/* A node adds Skein-Hops if its route leaves out the other two. Probes need no role. */
+static bool is_from_proxy(const struct h1_head *head, const char *bytes)
+{
+    static const char hops[] = "Skein-Hops";
+    bool has_mark = (head->present & (H1_BIT(H1_X_FORWARDED_FOR) | H1_BIT(H1_FORWARDED))) != 0;
+    for (uint32_t i = 0; i < head->field_count; i++) {
+        has_mark |= h1_field_is(&head->fields[i], bytes, hops, strlen(hops));
+    }
+    const char *path = bytes + head->path.off;
+    return has_mark && !ascii_equals(path, head->path.len, "/healthz") &&
+           !ascii_equals(path, head->path.len, "/readyz");
+}
+
 /* True: answered. */
 static bool refuse_browser(struct call *call, const struct h1_head *head, const char *bytes)
 {
@@ -133,6 +147,15 @@ static bool refuse_browser(struct call *call, const struct h1_head *head, const 
                       "Host: %.100s: without a token, the host must be an IP address or localhost; "
                       "behind a proxy, set admin.tls and use tokens",
                       head->host_name);
+    } else if (is_anonymous && !conn->is_monitoring && is_from_proxy(head, bytes)) {
+        (void)err_set(&err, RC_AUTH,
+                      "a request that has passed a proxy needs a token; behind a proxy, set "
+                      "admin.tls and use tokens");
+        static struct log_limit limit;
+        if (log_limit_pass(&limit, 1, &(uint32_t){0})) {
+            log_warn("refused a request to the admin API that passed a proxy and has no token",
+                     "port=plaintext");
+        }
     } else {
         return false;
     }

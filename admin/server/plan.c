@@ -15,6 +15,7 @@
 #include "proto/compat/unknown.h"
 #include "proto/fault.h"
 #include "proto/header_secrets.h"
+#include "proto/kept_trust.h"
 #include "proto/managed.h"
 #include "proto/route_policy.h"
 #include "proto/selector.h"
@@ -257,8 +258,9 @@ complete(struct planner *planner, const struct plan_request *request, const stru
     bool is_stored_form = planner->requests->is_export || planner->requests->restores;
     bool sets_scopes =
         !is_stored_form && !planner->plan->keeps_scopes && plan_limits_lack_scope(request->message);
+    bool keeps_trust = stored != NULL && kept_trust_is_missing(request->message, present->message);
     if (!keeps_secrets && !ignores_secrets && !keeps_order && !keeps_networks && !sets_scopes &&
-        request->unknown == NULL) {
+        !keeps_trust && request->unknown == NULL) {
         return request->message;
     }
     ProtobufCMessage *copy = message_copy(&request->message->base);
@@ -275,6 +277,9 @@ complete(struct planner *planner, const struct plan_request *request, const stru
     }
     if (sets_scopes) {
         plan_limits_set_scope(planner->view, planner->plan, request->id, (void *)copy, present);
+    }
+    if (keeps_trust) {
+        kept_trust_copy((void *)copy, present->message);
     }
     if (keeps_order) {
         endpoint_order_keep(((Skein__Backend *)(void *)copy)->spec,
@@ -713,6 +718,7 @@ int plan_make(const struct view *view, const struct plan_requests *requests, str
     if (plan->waits) {
         return RC_BUSY;
     }
+    plan_check_shared_secrets(view, plan);
     plan_drains(view, plan);
     plan->commit_count = plan->change_count + plan->extra_count;
     if (plan->extra_count > 0) {

@@ -304,4 +304,9 @@ uint64_t plan_write_subject(const struct plan_requests *requests);
 /* Returns why content with this subject must not be processed, or NULL. */
 const char *plan_crash_refusal(uint64_t subject);
 
+/* ---- plan_tenants.c ---- */
+
+/* Adds a warning to plan->ineffective if the changes give tenants a secret header of Settings. */
+void plan_check_shared_secrets(const struct view *view, struct plan *plan);
+
 #endif

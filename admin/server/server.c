@@ -271,6 +271,11 @@ int admin_set_tls(struct admin *admin, const struct admin_tls *tls, struct err_i
     return wire_set_tls(admin, tls, err);
 }
 
+bool admin_has_tls(const struct admin *admin)
+{
+    return admin->tls.cert != NULL;
+}
+
 void admin_listen_addr(const struct admin *admin, struct addr *ret_addr)
 {
     *ret_addr = admin->listen_addr;

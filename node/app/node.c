@@ -97,6 +97,9 @@ static void own_ports(struct node *node)
     egress_listen(node->control.routing, LISTEN_CLUSTER, &node->control.resolved->cluster_bind);
     admin_listen_addr(node->control.admin, &bound);
     egress_listen(node->control.routing, LISTEN_ADMIN, &bound);
+    if (!admin_has_tls(node->control.admin)) {
+        egress_open_admin_port(node->control.routing, addr_port(&bound));
+    }
     admin_monitoring_addr(node->control.admin, &bound);
     if (bound.sa.sa_family != AF_UNSPEC) {
         routing_tcp_own_port(node->control.routing, addr_port(&bound), "monitoring.listen");

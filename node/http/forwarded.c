@@ -11,9 +11,7 @@
 
 #include <string.h>
 
-static const uint64_t forwarded_names = H1_BIT(H1_FORWARDED) | H1_BIT(H1_X_FORWARDED_FOR) |
-                                        H1_BIT(H1_X_FORWARDED_HOST) | H1_BIT(H1_X_FORWARDED_PORT) |
-                                        H1_BIT(H1_X_FORWARDED_PROTO) | H1_BIT(H1_FORWARDED_ALIAS);
+static const uint64_t forwarded_names = FWD_CLAIMS & ~H1_BIT(H1_PROXY_CLAIM);
 
 /* Five names, separators, line ends, "for=", "host=", "proto=", brackets, quotes, two schemes; and
  * what put_address and put_port write beyond their end. */

@@ -21,6 +21,12 @@ enum fwd_policy {
     FWD_POLICY_COUNT,
 };
 
+/* The fields in which a proxy describes the client, as a set of H1_BIT. */
+#define FWD_CLAIMS                                                                                 \
+    (H1_BIT(H1_FORWARDED) | H1_BIT(H1_X_FORWARDED_FOR) | H1_BIT(H1_X_FORWARDED_HOST) |             \
+     H1_BIT(H1_X_FORWARDED_PORT) | H1_BIT(H1_X_FORWARDED_PROTO) | H1_BIT(H1_FORWARDED_ALIAS) |     \
+     H1_BIT(H1_PROXY_CLAIM))
+
 /* Constants of one client connection, which keeps them while it is idle: no pointers, and nothing
  * in it that a request could make from the rest at little cost. */
 struct fwd_peer {

@@ -76,14 +76,9 @@ static const uint64_t head_only_trailers =
 
 static bool names_client_or_route(const char *name, size_t len)
 {
-    static const char *const prefixes[] = {"x-forwarded-", "x-ssl", "x-real-ip", "x-request-id"};
-    for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
-        size_t prefix_len = strlen(prefixes[i]);
-        if (len >= prefix_len && header_alias_matches(name, prefixes[i], prefix_len)) {
-            return true;
-        }
-    }
-    return false;
+    static const char id[] = "x-request-id";
+    return header_alias_is_claim(name, len) ||
+           (len >= strlen(id) && header_alias_matches(name, id, strlen(id)));
 }
 
 bool h1_trailer_is_allowed(const char *name, size_t len, bool is_response)

@@ -178,7 +178,6 @@ const struct h1_known_name h1_known_names[256] = {
     [188] = {"accept-language:", H1_OTHER, false, false, false},
     [189] = {"accept-ranges:", H1_OTHER, false, false, false},
     [190] = {"sec-fetch-site:", H1_OTHER, false, false, false},
-    [192] = {"x-real-ip:", H1_OTHER, false, false, false},
     [199] = {"x-powered-by:", H1_OTHER, false, false, false},
     [200] = {"cache-control:", H1_OTHER, false, false, false},
     [205] = {"referer:", H1_OTHER, false, false, false},
@@ -222,7 +221,11 @@ const struct h1_known_name *h1_unknown(const char *name, size_t len)
 {
     static const struct h1_known_name other = {.id = H1_OTHER};
     static const struct h1_known_name alias = {.id = H1_FORWARDED_ALIAS};
-    return header_alias_is_forwarded(name, len) ? &alias : &other;
+    static const struct h1_known_name claim = {.id = H1_PROXY_CLAIM};
+    if (!header_alias_is_claim(name, len)) {
+        return &other;
+    }
+    return header_alias_is_forwarded(name, len) ? &alias : &claim;
 }
 
 enum h1_name h1_name_id(const char *name, size_t len)

@@ -31,4 +31,7 @@ static inline bool header_alias_is_forwarded(const char *name, size_t len)
            (len == 17 && header_alias_matches(name, "x-forwarded-proto", len));
 }
 
+/* Returns whether applications take the header for a proxy's word about the client. */
+bool header_alias_is_claim(const char *name, size_t len);
+
 #endif

@@ -11,6 +11,7 @@
 #include "node/proxy/api/proxy_bans.h"
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/api/proxy_faults.h"
+#include "node/proxy/api/proxy_reserved.h"
 #include "node/proxy/base/cpu_count.h"
 #include "node/proxy/cache/cache_store.h"
 #include "node/proxy/exchange/filter_table.h"
@@ -660,6 +661,11 @@ int proxy_host_set(struct proxy *proxy, uint64_t table, const char *host,
     reconnect_after_tls_change(proxy);
     proxy_reclaim(proxy);
     return rc;
+}
+
+void proxy_host_reserve(struct proxy *proxy, uint64_t table, const char *name, bool is_reserved)
+{
+    hosts_reserve(&proxy->catalog.hosts, table, name, is_reserved);
 }
 
 int proxy_rule_check(struct proxy *proxy, const struct proxy_rule *rule, struct err_info *err)

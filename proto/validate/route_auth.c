@@ -189,6 +189,25 @@ void route_visit_names(const Skein__RouteSpec *spec, void (*visit)(void *, struc
             visit(context, (struct route_name){ROUTE_CREDENTIAL_HEADER, header});
         }
     }
+    /* Applications read these whether or not responseHeaders lists them. */
+    static const char *const usual[] = {"Remote-User",
+                                        "Remote-Groups",
+                                        "Remote-Name",
+                                        "Remote-Email", /* Authelia */
+                                        "X-Authentik-*",
+                                        "X-Auth-Request-User",
+                                        "X-Auth-Request-Email",
+                                        "X-Auth-Request-Groups",
+                                        "X-Auth-Request-Preferred-Username",
+                                        "X-Auth-Request-Access-Token",
+                                        "X-Forwarded-User",
+                                        "X-Forwarded-Email",
+                                        "X-Forwarded-Groups",
+                                        "X-Forwarded-Preferred-Username",
+                                        "X-Forwarded-Access-Token"};
+    for (size_t i = 0; auth->forward != NULL && i < ARRAY_LEN(usual); i++) {
+        visit(context, (struct route_name){ROUTE_IDENTITY_HEADER, usual[i]});
+    }
     visit_edits(spec->headers, visit, context);
     for (size_t i = 0; i < spec->n_to; i++) {
         visit_edits(spec->to[i]->headers, visit, context);

@@ -63,7 +63,8 @@ struct route_name {
 };
 
 /* Reports the names that may hold a password, token or key on a route with authentication, and each
- * request header whose value comes from that authentication. A name may be reported twice. */
+ * request header whose value comes from that authentication. A name may be reported twice, and a
+ * final `*` in that of an identity header stands for any text. */
 void route_visit_names(const Skein__RouteSpec *spec, void (*visit)(void *, struct route_name),
                        void *context);
 

@@ -7,6 +7,7 @@
 #include "proto/compat/lockout.h"
 #include "proto/fault.h"
 #include "proto/selector.h"
+#include "proto/tenants.h"
 #include "proto/validate/checks.h"
 #include "proto/validate/dns_zone.h"
 #include "proto/validate/route_cache.h"
@@ -104,6 +105,19 @@ void object_validate(const struct kind *kind, const ProtobufCMessage *message,
     }
 }
 
+static void check_grants(struct faults *faults, const Skein__NamespaceSpec *spec)
+{
+    for (size_t i = 0; i < spec->n_grants; i++) {
+        struct grant grant;
+        struct err_info err;
+        if (grant_parse(spec->grants[i], &grant, &err) != RC_OK) {
+            size_t item = faults_enter_item(faults, "grants", i);
+            fault_add(faults, "%s", err.text);
+            faults_leave(faults, item);
+        }
+    }
+}
+
 void validate_namespace(const ProtobufCMessage *message, struct faults *faults)
 {
     const Skein__NamespaceSpec *spec = ((const Skein__Namespace *)(const void *)message)->spec;
@@ -113,6 +127,7 @@ void validate_namespace(const ProtobufCMessage *message, struct faults *faults)
     size_t mark = faults_enter(faults, "spec");
     check_endpoint_policy(faults, spec->endpoint_policy);
     check_cache_bytes(faults, "cacheBytes", spec->cache_bytes);
+    check_grants(faults, spec);
     faults_leave(faults, mark);
 }
 

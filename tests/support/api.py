@@ -33,7 +33,8 @@ class Api:
         """body: bytes or text as they are, anything else as JSON. expect: status or statuses.
 
         A write that is refused for its impact is confirmed, as with `skeinctl --yes`, unless the test expects 409 or
-        the path has `strict` or `accept`.
+        the path has `strict` or `accept`. The endpoints of tests are on loopback, so a tenant that is refused one gets
+        the grant, unless the test expects 403.
         """
         headers = dict(headers or {})
         if body is not None and not isinstance(body, (bytes, str)):
@@ -44,6 +45,10 @@ class Api:
         if path == "/metrics" and self.pid:
             wait_idle(self.pid)
         answer = client.request(self.port, method, path, body, headers, timeout)
+        while answer.status == 403 and (expect is None or not _accepts(expect, 403)) and (
+                wanted := re.search(r"loopback.*skeinctl grant (\S+) '(127\.[\d.]+|::1)'", answer.text)):
+            self.grant(*wanted.groups())
+            answer = client.request(self.port, method, path, body, headers, timeout)
         if (answer.status == 409 and "warningKind" in answer.text and (expect is None or not _accepts(expect, 409))
                 and not re.search(r"[?&](strict|accept)\b", path)):
             confirmed = f"{path}{'&' if '?' in path else '?'}accept=all"
@@ -87,6 +92,15 @@ class Api:
             metadata["labels"] = labels
         body = {"kind": _KINDS[kind], "metadata": metadata, "spec": spec}
         return self.write("PUT", self.path(kind, name, namespace), body, headers, expect, ack)
+
+    def grant(self, namespace, *grants):
+        """Adds to the grants of a Namespace, which need not exist."""
+        stored = self.call("GET", self.path("namespaces", namespace), expect=(200, 404))
+        document = stored.json() if stored.status == 200 else {"kind": "Namespace", "metadata": {"name": namespace}}
+        spec = document.setdefault("spec", {})
+        assert not set(grants) <= set(spec.get("grants", [])), f"{namespace} has {grants} already"
+        spec["grants"] = [*spec.get("grants", []), *grants]
+        self.write("POST", "/v1/apply", document, expect=(200, 202))
 
     def delete(self, kind, name, namespace="default", expect=(200, 204), ack="all"):
         return self.write("DELETE", self.path(kind, name, namespace), expect=expect, ack=ack)

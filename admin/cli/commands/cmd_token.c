@@ -3,6 +3,7 @@
  */
 #include "admin/cli/cli.h"
 
+#include "admin/cli/context.h"
 #include "admin/cli/table.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
@@ -74,9 +75,19 @@ static int token_create(struct cli *cli, const char *name)
     if (role == NULL) {
         return cli_fail(cli, CLI_USAGE, "--role: expected viewer, editor or admin");
     }
+    const char *namespace_ = cli->args.namespace_;
+    if (namespace_ == NULL && (cli->args.given & OPTION_ALL_NAMESPACES) == 0) {
+        namespace_ = context_namespace(cli);
+        if (namespace_ != NULL && strcmp(role, "Admin") == 0) {
+            return cli_fail(cli, CLI_USAGE,
+                            "the context has the namespace %s, but an admin's token is for the "
+                            "whole cluster; add -A",
+                            namespace_);
+        }
+    }
     json_t *spec = json_object();
     set_text(spec, "role", role);
-    set_text(spec, "namespace", cli->args.namespace_);
+    set_text(spec, "namespace", namespace_);
     set_text(spec, "description", cli->args.description);
     int code = set_expires(cli, spec);
     json_t *document =

@@ -47,7 +47,7 @@ enum forwarded_policy compile_forwarded(Skein__ForwardedPolicy policy)
         [SKEIN__FORWARDED_POLICY__Never] = FORWARDED_NEVER,
         [SKEIN__FORWARDED_POLICY__Trusted] = FORWARDED_TRUSTED,
     };
-    return (size_t)policy < ARRAY_LEN(map) ? map[policy] : FORWARDED_APPEND;
+    return (size_t)policy < ARRAY_LEN(map) ? map[policy] : FORWARDED_TRUSTED;
 }
 
 static enum dot_segments compile_dot_segments(Skein__DotSegments policy)
@@ -100,7 +100,8 @@ struct proxy_defaults compile_defaults(const Skein__SettingsSpec *spec)
                      .client_header_ms = 10000,
                      .keepalive_ms = 300000,
                      .queue_ms = 5000},
-        .forwarded = FORWARDED_APPEND,
+        .forwarded = FORWARDED_REPLACE,
+        .appends_for_proxies = true,
         .dot_segments = DOT_SEGMENTS_REFUSE,
         .header_bytes_max = 32768,
         .header_count_max = 128,
@@ -122,12 +123,9 @@ struct proxy_defaults compile_defaults(const Skein__SettingsSpec *spec)
     }
     lay_limits(spec->limits, &defaults);
     lay_access_log(spec->access_log, &defaults);
-    if (spec->has_forwarded) {
+    if (spec->has_forwarded && spec->forwarded != SKEIN__FORWARDED_POLICY__Trusted) {
         defaults.forwarded = compile_forwarded(spec->forwarded);
-    }
-    if (defaults.forwarded == FORWARDED_TRUSTED) {
-        /* With trusted proxies, their filter replaces the headers of all other peers. */
-        defaults.forwarded = spec->n_trusted_proxies != 0 ? FORWARDED_APPEND : FORWARDED_REPLACE;
+        defaults.appends_for_proxies = false;
     }
     if (spec->has_dot_segments) {
         defaults.dot_segments = compile_dot_segments(spec->dot_segments);

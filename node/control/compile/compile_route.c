@@ -141,9 +141,7 @@ static bool has_policy(const Skein__RouteSpec *spec)
     rest.host = rest.path = NULL;
     rest.has_path_type = rest.has_path_form = rest.has_forwarded = rest.has_priority = false;
     rest.match = NULL;
-    if (spec->forwarded != SKEIN__FORWARDED_POLICY__Trusted) {
-        rest.client_address = NULL;
-    }
+    rest.client_address = NULL;
     rest.tls = NULL;
     rest.timeouts = NULL;
     rest.n_to = rest.n_aliases = 0;

@@ -23,6 +23,12 @@ static bool is_covered(const char *host, char *const *domains, size_t count)
     return false;
 }
 
+bool host_is_in_denied_domain(const Skein__SettingsSpec *settings, const char *host)
+{
+    const Skein__Admission *rules = settings != NULL ? settings->admission : NULL;
+    return rules != NULL && is_covered(host, rules->denied_domains, rules->n_denied_domains);
+}
+
 const struct host_denial *host_policy_denial(const Skein__SettingsSpec *settings, const char *host)
 {
     static const struct host_denial wildcard = {
@@ -41,7 +47,7 @@ const struct host_denial *host_policy_denial(const Skein__SettingsSpec *settings
     if (host[0] == '*' && rules->has_wildcards && !rules->wildcards) {
         return &wildcard;
     }
-    if (is_covered(host, rules->denied_domains, rules->n_denied_domains)) {
+    if (host_is_in_denied_domain(settings, host)) {
         return &denied;
     }
     bool allowed = rules->n_allowed_domains == 0 ||

@@ -15,6 +15,8 @@ struct host_denial {
 /* Returns a static explanation, or NULL if routes may have this host. */
 const struct host_denial *host_policy_denial(const Skein__SettingsSpec *settings, const char *host);
 
+bool host_is_in_denied_domain(const Skein__SettingsSpec *settings, const char *host);
+
 /* Returns RC_INVALID if the route breaks Settings.requiredHsts. */
 MUST_CHECK int host_policy_check_hsts(const Skein__SettingsSpec *settings, const char *host,
                                       const Skein__RouteSpec *route, struct err_info *err);

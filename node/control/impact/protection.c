@@ -355,8 +355,10 @@ const char *rule_unchanged(const struct field_change *change)
 /* Counts the spaces before the value's name. A value of a newer version is the strictest. */
 static size_t rank_of(const struct field_change *change, const struct field_values *values)
 {
+    bool is_forwarded = change->field->descriptor == &skein__forwarded_policy__descriptor;
+    int unset = is_forwarded ? SKEIN__FORWARDED_POLICY__Trusted : 0;
     const ProtobufCEnumValue *value = protobuf_c_enum_descriptor_get_value(
-        change->field->descriptor, values->count > 0 ? *(const int *)values->items : 0);
+        change->field->descriptor, values->count > 0 ? *(const int *)values->items : unset);
     size_t rank = 0;
     for (const char *at = change->row->text; value != NULL && *at != '\0';) {
         size_t len = strcspn(at, " =");

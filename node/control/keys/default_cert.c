@@ -23,7 +23,7 @@ enum { AGAIN_MS = 1000 };
 
 static const char namespace_name[] = "default";
 static const char certificate_name[] = "skein-default";
-static const char generated_host[] = "skein-default.invalid";
+static const char generated_host[] = CERT_GENERATED_HOST;
 
 struct default_cert {
     struct control *control;

@@ -48,6 +48,7 @@
     X(cert_checks)                                                                                 \
     X(probes)                                                                                      \
     X(agents)                                                                                      \
+    X(inherited_trust)                                                                             \
     X(confinement)                                                                                 \
     X(reported_problems)                                                                           \
     X(problems) /* collects the findings after the ticks of the rows above */                      \

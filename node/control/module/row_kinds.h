@@ -35,7 +35,8 @@ enum row_trait {
     X(APPROVAL_ROW_KIND, 45, on_demand, ROWS_QUARANTINE_DELETES)                                   \
     X(SIGN_OUT_ROW_KIND, 46, oidc, ROWS_QUARANTINE_DELETES)                                        \
     X(CRL_ROW_KIND, 47, crls, ROWS_QUARANTINE_DELETES)                                             \
-    X(ADMIN_CERT_ROW_KIND, 48, admin_cert, ROWS_NEED_KEYS)
+    X(ADMIN_CERT_ROW_KIND, 48, admin_cert, ROWS_NEED_KEYS)                                         \
+    X(TRUST_ROW_KIND, 49, inherited_trust, 0)
 
 #define X(name, number, module, traits) name = (number),
 enum { ROW_KIND_TABLE(X) };

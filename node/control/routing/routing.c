@@ -50,6 +50,7 @@ void mark_host(struct routing *routing, struct host *host)
     if (routing->on_host_marked != NULL) {
         routing->on_host_marked(routing->on_host_marked_ctx, host->name);
     }
+    host->is_followed = false;
     if (!host->marked) {
         host->marked = true;
         host->marked_next = routing->marked_hosts;
@@ -66,6 +67,7 @@ void mark_pool(struct routing *routing, struct pool *pool)
         change_mark(pool->name);
     }
     routing->flush.has_news = true;
+    applications_mark(routing, pool);
     if (!pool->marked) {
         pool->marked = true;
         pool->marked_next = routing->marked_pools;
@@ -290,6 +292,9 @@ const char *route_refusal(const struct routing *routing, const struct route *rou
 {
     const char *refusal = route_extra(route)->refusal;
     refusal = refusal != NULL ? refusal : admin_auth_refusal(routing, route);
+    if (refusal == NULL && route->is_stream && route->host->proves_too_much) {
+        return "its certificate " PROVES_TOO_MUCH_TEXT;
+    }
     if (refusal != NULL || routing->unsupported.blocker_count == 0) {
         return refusal;
     }
@@ -327,6 +332,7 @@ static void route_leave_table(struct routing *routing, struct route *route)
     mark_host(routing, route->host);
     route_shards_remove(routing, route);
     pool_routes_remove(route);
+    applications_remove_route(route);
     pools_release(routing, route->pools, route->pool_count);
     probe_route_remove(route);
     route_tls_remove(routing, route);
@@ -398,6 +404,7 @@ static struct route *route_join_table(struct routing *routing, const struct obje
     route_shards_add(routing, route);
     route_tls_add(routing, route);
     probe_route_add(route);
+    applications_add_route(routing, route);
     if (table != NULL) {
         (void)route_extend(route);
         DL_APPEND2(table->routes, route, extra->table_prev, extra->table_next);
@@ -511,6 +518,7 @@ void routing_change(struct routing *routing, const struct object *now, const str
         lists_add_user(routing, now);
     }
     egress_change(routing, now, before);
+    tenants_change(routing, now, before);
     track_client_limits(routing, before, false);
     track_client_limits(routing, now, true);
     if (routing->live == NULL) {
@@ -542,6 +550,9 @@ void routing_change(struct routing *routing, const struct object *now, const str
         routing_shards_change(routing, now, before);
     } else if (kind->descriptor == &skein__certificate__descriptor) {
         certs_change(routing, now, before);
+        routing->domains.are_proofs_stale |=
+            routing->certs.standard != NULL &&
+            strcmp(routing->certs.standard->id, (now != NULL ? now : before)->id) == 0;
     } else if (kind->descriptor == &skein__address_list__descriptor) {
         lists_change(routing, now, before);
     } else if (kind->descriptor == &skein__dns_zone__descriptor) {
@@ -585,6 +596,9 @@ void routing_free(struct routing *routing)
     tables_sweep(routing, true);
     certs_deinit(routing);
     egress_free(routing);
+    applications_deinit(routing);
+    domains_deinit(routing);
+    tenants_deinit(routing);
     drains_clear(routing);
     grants_clear(routing);
     lists_clear(routing);

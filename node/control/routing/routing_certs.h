@@ -97,7 +97,8 @@ struct certs {
     uv_timer_t *timer;        /* wakes the loop when that period ends; NULL: no loop */
 };
 
-#define CERT_STANDARD "default/skein-default"
+#define CERT_STANDARD       "default/skein-default"
+#define CERT_GENERATED_HOST "skein-default.invalid" /* the name of the self-signed one */
 
 /* An object came, changed or went. */
 void certs_change(struct routing *routing, const struct object *now, const struct object *before);

@@ -26,6 +26,7 @@
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/api/proxy_transaction.h"
 #include "proto/compat/unknown.h"
+#include "proto/kept_trust.h"
 #include "proto/validate/patterns.h"
 #include "proto/validate/route_tls.h"
 
@@ -141,6 +142,8 @@ static void pool_compile(struct routing *routing, struct pool *pool)
     if (spec != NULL && compile_target_enabled(spec->tls)) {
         policy.tls = pool->extra->target;
     }
+    char *identity_headers = applications_identity_headers(pool);
+    policy.identity_headers = identity_headers;
     struct err_info err = {0};
     int rc = backend_set(routing->proxy, pool->backend, &policy, expansion.endpoints,
                          expansion.count, &err);
@@ -158,6 +161,7 @@ static void pool_compile(struct routing *routing, struct pool *pool)
             checks_sync(routing, pool, &expansion);
         }
     }
+    mem_free(identity_headers);
     mem_free(expansion.endpoints);
     mem_free(expansion.nodes);
 }
@@ -309,6 +313,14 @@ static size_t host_withhold(const struct routing *routing, struct host *host, st
     return count;
 }
 
+static void refuse_foreign_proof(const struct routing *routing, struct host *host)
+{
+    host->proves_too_much = domains_stream_proves_too_much(routing, host);
+    for (struct route *at = host->routes; host->proves_too_much && at != NULL; at = at->next) {
+        at->refused |= at->is_stream;
+    }
+}
+
 /* Returns how many claims there are. A route that no Shard selects has one only if it is withheld.
  */
 static size_t host_admit(struct routing *routing, struct host *host, struct claim *claims)
@@ -318,6 +330,7 @@ static size_t host_admit(struct routing *routing, struct host *host, struct clai
     struct route *route = NULL;
     const char *wildcard = wildcard_reserving(routing, host);
     const struct host_denial *denial = host_policy_denial(settings_spec_of(routing), host->name);
+    host->proves_too_much = false;
     DL_FOREACH (host->routes, route) {
         CRASH_SCOPE(object_crash_subject(route_object(route)));
         forget_loss(route->extra);
@@ -366,6 +379,7 @@ static size_t host_admit(struct routing *routing, struct host *host, struct clai
         }
     }
     host_settle_kinds(host);
+    refuse_foreign_proof(routing, host);
     explain_foreign(routing, host, claims, count);
     return has_unselected && denial == NULL ? host_withhold(routing, host, claims, count) : count;
 }
@@ -920,6 +934,11 @@ static void flush_prepare(struct routing *routing)
         patterns_try((const void *)spec);
         struct proxy_defaults defaults = compile_defaults(spec);
         compile_settings(spec, &defaults);
+        if (routing->tenants.keeps_old_trust && settings_name_no_proxy(spec)) {
+            defaults.forwarded = FORWARDED_APPEND;
+            defaults.appends_for_proxies = false;
+        }
+        domains_deny(routing);
         struct err_info err = {0};
         MEM_FREE(routing->settings_error);
         if (proxy_defaults_check(routing->proxy, &defaults, &err) != RC_OK) {
@@ -941,7 +960,8 @@ static void review_marks(struct routing *routing)
 {
     uint64_t began_ms = time_mono_ms();
     routing_shards_flush(routing);
-    if (wildcards_flush(routing)) {
+    bool has_marked = wildcards_flush(routing);
+    if (domains_flush(routing) || has_marked) {
         routing_shards_flush(routing); /* for the hosts that were just marked */
     }
     revoke_flush(routing);
@@ -976,7 +996,9 @@ static enum flush_stage flush_step(struct routing *routing, enum flush_stage sta
             return stage;
         }
         review_marks(routing);
-        return FLUSH_GAINING_POOLS;
+        return FLUSH_APPLICATIONS;
+    case FLUSH_APPLICATIONS:
+        return applications_flush(routing) ? FLUSH_GAINING_POOLS : stage;
     case FLUSH_GAINING_POOLS:
         return flush_pools(routing, true) ? FLUSH_HOSTS : stage;
     case FLUSH_HOSTS:
@@ -1037,7 +1059,7 @@ static void flush(struct routing *routing, bool may_pause)
     /* Constant changes must not prevent the commit. */
     size_t all = (size_t)HASH_COUNT(routing->routes) + HASH_COUNT(routing->hosts) +
                  HASH_COUNT(routing->pools);
-    bool is_overtaken = resumes && progress->compiled > 3 * all;
+    bool is_overtaken = resumes && progress->compiled > 4 * all;
     progress->pause_count =
         may_pause && !is_overtaken ? progress->compiled + SLICE_ITEMS_MIN : SIZE_MAX;
     if (!resumes || progress->has_news || !may_pause || has_outdated_objects(routing)) {

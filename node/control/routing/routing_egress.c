@@ -18,6 +18,7 @@
 #include "proto/validate/acme_dns.h"
 #include "proto/validate/admin_auth.h"
 
+#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -30,6 +31,7 @@ enum {
 struct egress_policy {
     char *namespace_;       /* "": Settings */
     struct cidr_set *allow; /* NULL: all addresses */
+    struct cidr_set *named; /* `allow` without the entries for all addresses */
     struct cidr_set *deny;
     char *sockets;   /* its own, each with a newline */
     char *grant;     /* those, and the sockets of Settings */
@@ -67,6 +69,7 @@ struct egress {
     bool all_stale;          /* any pool's decisions may have changed */
     bool links_stale;        /* those of `pools` may have */
     bool is_listening;
+    uint16_t open_admin_port; /* 0: this node has no admin port without TLS */
     uint64_t refresh_ms;
     uint64_t facts_version;
     struct log_limit log;
@@ -76,7 +79,9 @@ struct egress_decision {
     const char *denial; /* static; NULL: allowed */
     struct addr to;
     const char *socket; /* replaces `to` */
-    bool is_probe;      /* `to` has the port of the health check */
+    /* What an admin would have to grant. */
+    enum { GRANT_NOTHING, GRANT_MACHINE, GRANT_ENDPOINT } grant;
+    bool is_probe; /* `to` has the port of the health check */
     enum listen_kind listener;
     const struct tcp_route *route; /* with LISTEN_TCP_ROUTES */
 };
@@ -87,6 +92,8 @@ static struct egress *egress_of(struct routing *routing)
         routing->egress = mem_new(sizeof(*routing->egress));
         routing->egress->listeners =
             routing->live != NULL ? routing->live->egress->listeners : listeners_new();
+        routing->egress->open_admin_port =
+            routing->live != NULL ? routing->live->egress->open_admin_port : 0;
     }
     return routing->egress;
 }
@@ -103,6 +110,7 @@ static struct egress_policy *policy_find(const struct egress *egress, const char
 static void policy_free(struct egress_policy *policy)
 {
     cidr_set_free(policy->allow);
+    cidr_set_free(policy->named);
     cidr_set_free(policy->deny);
     mem_free(policy->sockets);
     mem_free(policy->grant);
@@ -114,6 +122,21 @@ static bool compile_cidrs(char *const *texts, size_t count, struct cidr_set **re
 {
     struct err_info err = {0};
     return count == 0 || cidr_set_new((const char *const *)texts, count, ret_set, &err) == RC_OK;
+}
+
+static bool compile_named(const Skein__EndpointPolicy *spec, struct cidr_set **ret_set)
+{
+    char **texts = mem_array(spec->n_allow + 1, sizeof(*texts));
+    size_t count = 0;
+    for (size_t i = 0; i < spec->n_allow; i++) {
+        struct cidr network;
+        if (cidr_parse(spec->allow[i], &network, NULL) != RC_OK || network.bits != 0) {
+            texts[count++] = spec->allow[i];
+        }
+    }
+    bool is_valid = compile_cidrs(texts, count, ret_set);
+    mem_free(texts);
+    return is_valid;
 }
 
 static bool compile_sockets(const Skein__EndpointPolicy *spec, char **ret_sockets)
@@ -152,6 +175,7 @@ static void policy_set(struct egress *egress, const char *namespace_,
         policy->is_invalid = !compile_sockets(spec, &policy->sockets) ||
                              (is_unsupported && message_has_unknown(&spec->base)) ||
                              !compile_cidrs(spec->allow, spec->n_allow, &policy->allow) ||
+                             !compile_named(spec, &policy->named) ||
                              !compile_cidrs(spec->deny, spec->n_deny, &policy->deny);
         HASH_ADD_KEYPTR(hh, egress->policies, policy->namespace_, strlen(namespace_), policy);
         update_grant(egress, policy);
@@ -205,6 +229,16 @@ void egress_change(struct routing *routing, const struct object *now, const stru
     } else if (object->kind->descriptor == &skein__virtual_address__descriptor) {
         virtual_change(egress_of(routing), now, before);
     }
+}
+
+void egress_outdate(struct routing *routing)
+{
+    egress_of(routing)->all_stale = true;
+}
+
+void egress_open_admin_port(struct routing *routing, uint16_t port)
+{
+    egress_of(routing)->open_admin_port = port;
 }
 
 void egress_listen(struct routing *routing, enum listen_kind kind, const struct addr *addr)
@@ -441,6 +475,10 @@ struct egress_source {
     unsigned writer;
     const char *local_denial; /* NULL: local addresses are treated like others */
     bool is_udp;
+    bool is_tenants;     /* a tenant has chosen the address */
+    bool is_written_out; /* a stored Endpoint has it, and no name */
+    bool is_new;         /* the address is about to be written */
+    bool has_all_ports;  /* the Backend has clientPorts */
 };
 
 static const char *writer_denial(const struct egress_source *source,
@@ -464,10 +502,77 @@ static const char *writer_denial(const struct egress_source *source,
 static bool is_local(const struct addr *addr)
 {
     enum { LINK_LOCAL_PREFIX = 169 << 8 | 254 };
+    /* Those of AWS over IPv6, of Alibaba Cloud and of Azure. */
+    static const struct cidr services[] = {{{0xfd, 0, 0x0e, 0xc2, [14] = 0x02, 0x54}, 16, 128},
+                                           {{100, 100, 100, 200}, 4, 32},
+                                           {{168, 63, 129, 16}, 4, 32}};
+    const struct cidr ip = cidr_of_addr(addr);
+    for (size_t i = 0; i < ARRAY_LEN(services); i++) {
+        if (cidr_has(&services[i], ip.addr, ip.len)) {
+            return true;
+        }
+    }
     return addr_is_loopback(addr) ||
            (addr->sa.sa_family == AF_INET6
                 ? IN6_IS_ADDR_LINKLOCAL(&addr->in6.sin6_addr)
                 : ntohl(addr->in4.sin_addr.s_addr) >> 16 == LINK_LOCAL_PREFIX);
+}
+
+/* An admin names a machine in the grants of a Namespace, or in an `allow` list. */
+static bool machine_is_named(const struct routing *routing, const char *id, const struct addr *to)
+{
+    const struct egress_policy *settings = policy_find(routing->egress, "");
+    const struct egress_policy *own = NULL;
+    HASH_FIND(hh, routing->egress->policies, id, strcspn(id, "/"), own);
+    return tenants_may_use_machine(routing, id, to) ||
+           (settings != NULL && cidr_set_has(settings->named, to)) ||
+           (own != NULL && cidr_set_has(own->named, to));
+}
+
+/* A node that joins on the machine of a stored endpoint must not take that endpoint away. */
+static const char *machine_denial(const struct routing *routing, const struct egress_source *source,
+                                  const struct addr *to)
+{
+    if (is_local(to)) {
+        return "a tenant needs a grant for a loopback or link-local address";
+    }
+    bool is_spared = source->is_written_out && routing->tenants.needed == NULL;
+    return !is_spared && listeners_have_address(routing->egress->listeners, to)
+               ? "a tenant needs a grant for an address of a node"
+               : NULL;
+}
+
+static void decide_for_tenant(const struct routing *routing, const struct egress_source *source,
+                              struct egress_decision *decision)
+{
+    const struct addr *to = &decision->to;
+    char grant[ADDR_TEXT_MAX];
+    if (tenants_may_use_endpoint(routing, source->id, to)) {
+        return;
+    }
+    const char *denial = machine_denial(routing, source, to);
+    if (denial != NULL && !machine_is_named(routing, source->id, to) &&
+        tenants_enforce(routing, source->id, addr_format_ip(to, grant))) {
+        decision->denial = denial;
+        decision->grant = GRANT_MACHINE;
+        return;
+    }
+    struct application_use use = {source->id, *to, source->is_udp, source->is_new};
+    denial = applications_denial(routing, &use);
+    if (denial == NULL && source->has_all_ports) {
+        addr_set_port(&use.to, 0);
+        denial = applications_denial(routing, &use);
+    }
+    if (denial != NULL && tenants_enforce(routing, source->id, addr_format(to, grant))) {
+        decision->denial = denial;
+        decision->grant = GRANT_ENDPOINT;
+    }
+}
+
+static const char *grant_of(const struct egress_decision *decision, char out[ADDR_TEXT_MAX])
+{
+    return decision->grant == GRANT_MACHINE ? addr_format_ip(&decision->to, out)
+                                            : addr_format(&decision->to, out);
 }
 
 static struct egress_decision
@@ -495,7 +600,24 @@ decide_for(struct routing *routing, const struct egress_source *source, const st
     if (decision.denial == NULL) {
         decision.denial = writer_denial(source, &decision, tenants_allowed);
     }
+    if (decision.denial == NULL && source->is_tenants && decision.listener == LISTEN_NONE) {
+        decide_for_tenant(routing, source, &decision);
+    }
     return decision;
+}
+
+const char *egress_needed_grant(struct routing *routing, const char *backend,
+                                const struct addr *addr, char ret_grant[ADDR_TEXT_MAX])
+{
+    const struct pool *pool = pool_named(routing, backend);
+    const struct egress_source source = {.id = backend,
+                                         .writer = SKEIN__METADATA__WRITTEN_BY__Tenant,
+                                         .is_udp = pool != NULL && pool->is_udp,
+                                         .is_tenants = true,
+                                         .is_new = true};
+    struct egress_decision decision = decide_for(routing, &source, addr);
+    (void)grant_of(&decision, ret_grant);
+    return decision.grant != GRANT_NOTHING ? decision.denial : NULL;
 }
 
 const char *egress_tenant_denial(struct routing *routing, const char *namespace_,
@@ -523,15 +645,52 @@ bool egress_is_web_listener(struct routing *routing, const struct addr *addr)
     return kind == LISTEN_HTTP || kind == LISTEN_HTTPS;
 }
 
+/* The Kubernetes controller marks its Backends too, but the rules of Kubernetes govern those. */
+static bool backend_is_tenants(const struct pool *pool)
+{
+    return pool->written_by >= SKEIN__METADATA__WRITTEN_BY__Tenant &&
+           tenants_have(pool->routing, pool->name);
+}
+
+bool egress_is_tenants(const struct endpoint_node *node)
+{
+    const struct pool *pool = node->pool;
+    bool is_redirected = node->host != NULL || pool->keeps_port || pool->is_udp;
+    return node->written_by >= SKEIN__METADATA__WRITTEN_BY__Tenant ||
+           (is_redirected && backend_is_tenants(pool));
+}
+
 /* The Backend counts as well as the Endpoint, because it defines the probe's request. */
+static struct egress_source source_of(const struct endpoint_node *node, bool is_udp)
+{
+    return (struct egress_source){
+        .id = node->pool->name,
+        .writer = MAX(node->written_by, node->pool->written_by),
+        .local_denial = node->pool->denies_local
+                            ? "it is a local address, and the Backend has denyLocalAddresses"
+                            : NULL,
+        .is_udp = is_udp,
+        .is_tenants = egress_is_tenants(node),
+        .is_written_out = node->addr.sa.sa_family != AF_UNSPEC,
+        .has_all_ports = node->pool->keeps_port,
+    };
+}
+
 static struct egress_decision decide_port(const struct endpoint_node *node, const struct addr *addr,
                                           bool is_udp)
 {
-    const struct egress_source source = {
-        node->pool->name, MAX(node->written_by, node->pool->written_by),
-        node->pool->denies_local ? "it is a local address, and the Backend has denyLocalAddresses"
-                                 : NULL,
-        is_udp};
+    const struct egress_source source = source_of(node, is_udp);
+    return decide_for(node->pool->routing, &source, addr);
+}
+
+/* For an address or port that the Backend chooses: that of a probe, or of a name server. */
+static struct egress_decision decide_aside(const struct endpoint_node *node,
+                                           const struct addr *addr, bool is_udp)
+{
+    struct egress_source source = source_of(node, is_udp);
+    source.is_tenants |= backend_is_tenants(node->pool);
+    source.is_written_out &= addr_port(addr) == addr_port(&node->addr);
+    source.has_all_ports = false;
     return decide_for(node->pool->routing, &source, addr);
 }
 
@@ -544,12 +703,12 @@ const char *egress_provider_denial(struct routing *routing, const char *namespac
         (settings != NULL && settings->allow != NULL) || (own != NULL && own->allow != NULL);
     char id[OBJECT_ID_MAX + 2];
     (void)snprintf(id, sizeof(id), "%s/", namespace_);
-    const struct egress_source source = {
-        id, writer,
-        writer >= SKEIN__METADATA__WRITTEN_BY__Tenant && !has_allow_list
-            ? "a tenant needs endpointPolicy.allow for a local address"
-            : NULL,
-        false};
+    const struct addr to = listeners_destination(addr);
+    struct egress_source source = {.id = id, .writer = writer};
+    if (writer >= SKEIN__METADATA__WRITTEN_BY__Tenant && !has_allow_list &&
+        !tenants_may_use_machine(routing, id, &to)) {
+        source.local_denial = "a tenant needs a grant or endpointPolicy.allow for a local address";
+    }
     struct egress_decision decision = decide_for(routing, &source, addr);
     bool is_internal = decision.listener == LISTEN_ADMIN || decision.listener == LISTEN_CLUSTER;
     return is_internal ? "it is an admin or node-to-node port of this cluster" : decision.denial;
@@ -589,6 +748,14 @@ static struct egress_decision decide_traffic(const struct endpoint_node *node,
     link_listener(links, &decision);
     if (decision.denial == NULL && decision.listener != LISTEN_NONE) {
         decision.denial = loop_denial(node->pool, &decision);
+    }
+    /* The admin API refuses an HTTP route itself, but cannot see that bytes were relayed. */
+    const struct pool *pool = node->pool;
+    if (decision.denial == NULL && decision.listener == LISTEN_ADMIN &&
+        addr_port(&decision.to) == pool->routing->egress->open_admin_port &&
+        addr_is_loopback(&decision.to) &&
+        (pool->tcp_count != 0 || pool_has_relay(pool) || pool_is_non_tls(pool))) {
+        decision.denial = "without admin.tls, every client of the route would be an admin";
     }
     return decision;
 }
@@ -684,7 +851,9 @@ static struct egress_decision decide_and_link(const struct endpoint_node *node,
     }
     struct addr probed = *addr;
     addr_set_port(&probed, port);
-    struct egress_decision probe = decide_port(node, &probed, false);
+    struct egress_decision probe = port == addr_port(addr) && !node->pool->is_udp
+                                       ? decide_port(node, &probed, false)
+                                       : decide_aside(node, &probed, false);
     probe.is_probe = true;
     return outranks(&probe, &traffic) ? probe : traffic;
 }
@@ -706,12 +875,17 @@ static char *describe(const struct egress_decision *decision)
     };
     char to[ADDR_TEXT_MAX];
     (void)addr_format(&decision->to, to);
+    if (decision->grant != GRANT_NOTHING) {
+        char grant[ADDR_TEXT_MAX];
+        return mem_printf("%s is denied: %s; an admin can add %s to the grants of the Namespace",
+                          to, decision->denial, grant_of(decision, grant));
+    }
     if (decision->listener == LISTEN_NONE) {
         return mem_printf("%s is denied: %s", decision->socket != NULL ? decision->socket : to,
                           decision->denial);
     }
     const char *effect = decision->listener == LISTEN_ADMIN
-                             ? "without admin.tls, requests sent there have admin rights"
+                             ? "without admin.tls, it refuses requests that have passed a route"
                              : "its access lists see a node as the client";
     bool is_udp = decision->route != NULL && decision->route->claims->is_udp;
     return mem_printf("%s%s is this cluster's %s%s%s: %s", to,
@@ -817,9 +991,9 @@ static struct egress_decision decide_nameserver(const struct pool *pool, const c
     if (!nameserver_parse(text, &addr)) {
         return (struct egress_decision){.denial = "it is not the address of a name server"};
     }
-    struct egress_decision decision = decide_port(&node, &addr, true);
+    struct egress_decision decision = decide_aside(&node, &addr, true);
     if (decision.denial == NULL) {
-        decision = decide_port(&node, &addr, false);
+        decision = decide_aside(&node, &addr, false);
     }
     /* The node's own servers also get the queries of a Backend that names none. */
     struct addr own[RESOLVER_SYSTEM_SERVERS_MAX];
@@ -928,6 +1102,21 @@ static bool pool_refresh(struct egress *egress, struct pool *pool)
 void egress_pool_sync(struct pool *pool)
 {
     (void)pool_refresh(egress_of(pool->routing), pool);
+}
+
+json_t *egress_needed_grants(struct routing *routing)
+{
+    json_t *needed = routing->tenants.needed = json_object();
+    for (struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
+        if (tenants_have(routing, pool->name)) {
+            struct routing_mark mark = routing_mark(routing);
+            (void)pool_endpoints(pool);
+            egress_pool_sync(pool);
+            routing_release(routing, mark);
+        }
+    }
+    routing->tenants.needed = NULL;
+    return needed;
 }
 
 void egress_each_socket_backend(const struct routing *routing,

@@ -18,8 +18,11 @@ struct pool;
 /* Registers a listener of this node. Call egress_turn after the last, before routing_attach. */
 void egress_listen(struct routing *routing, enum listen_kind kind, const struct addr *addr);
 
-/* The same for a UDP socket between nodes, whose port it also keeps from UdpRoutes. An address
- * without a port is ignored. `setting` is static. */
+/* Registers this node's admin port if it has no TLS. */
+void egress_open_admin_port(struct routing *routing, uint16_t port);
+
+/* As egress_listen, for a UDP socket between nodes, whose port it also keeps from UdpRoutes. An
+ * address without a port is ignored. `setting` is static. */
 void egress_own_udp(struct routing *routing, const struct addr *addr, const char *setting);
 
 /* Whether a member listens on this address, which may be a virtual one. */
@@ -49,7 +52,20 @@ const char *egress_provider_denial(struct routing *routing, const char *namespac
 /* Returns false if an administrator chose the provider and no endpointPolicy applies. */
 bool egress_restricts_provider(struct routing *routing, const char *namespace_, unsigned writer);
 
+/* Returns why a tenant needs a grant to add this address to a Backend (static), or NULL. */
+const char *egress_needed_grant(struct routing *routing, const char *backend,
+                                const struct addr *addr, char ret_grant[ADDR_TEXT_MAX]);
+/* While the cluster keeps the trust of 0.6: by namespace, the set of the grants that its present
+ * endpoints need (json_decref). */
+struct json_t *egress_needed_grants(struct routing *routing);
+
 /* ---- for the routing index ---- */
+
+/* Has the next flush repeat all decisions. */
+void egress_outdate(struct routing *routing);
+
+/* Whether a tenant decides where the endpoint's traffic goes. */
+bool egress_is_tenants(const struct endpoint_node *node);
 
 /* Takes every change; only Settings, Namespaces and VirtualAddresses matter. */
 void egress_change(struct routing *routing, const struct object *now, const struct object *before);

@@ -44,19 +44,26 @@ static bool may_use(const struct routing *routing, const char *route, const char
         (pool != NULL && pool->is_udp) != (use == USE_UDP)) {
         return false;
     }
-    if (admission_same_namespace(route, id)) {
-        return true;
-    }
+    return admission_same_namespace(route, id) || pool_allows_namespace(pool, route);
+}
+
+bool pool_names_namespace(const struct pool *pool, const char *id)
+{
     const Skein__BackendSpec *spec = spec_of(pool != NULL ? pool_object(pool) : NULL);
-    size_t len = strcspn(route, "/");
+    size_t len = strcspn(id, "/");
     for (size_t i = 0; i < spec->n_allow_namespaces; i++) {
         const char *allowed = spec->allow_namespaces[i];
-        if (strcmp(allowed, "*") == 0 ||
-            (strncmp(allowed, route, len) == 0 && allowed[len] == '\0')) {
+        if (strncmp(allowed, id, len) == 0 && allowed[len] == '\0') {
             return true;
         }
     }
     return false;
+}
+
+bool pool_allows_namespace(const struct pool *pool, const char *id)
+{
+    return pool != NULL && (admission_same_namespace(pool->name, id) ||
+                            pool_names_namespace(pool, id) || pool_names_namespace(pool, "*"));
 }
 
 struct pool *pool_refer(struct routing *routing, const struct object *route, const char *namespace_,

@@ -16,6 +16,11 @@
 struct pool *pool_refer(struct routing *routing, const struct object *route, const char *namespace_,
                         const char *backend);
 
+/* Whether allowNamespaces has the namespace of `id` by name, and whether that namespace may use the
+ * Backend at all. `pool` may be NULL. */
+bool pool_names_namespace(const struct pool *pool, const char *id);
+bool pool_allows_namespace(const struct pool *pool, const char *id);
+
 /* The id of the Backend that a pool or a placeholder stands for. */
 const char *pool_backend_id(const struct pool *pool);
 

@@ -17,13 +17,16 @@
 #include "node/control/compile/token.h"
 #include "node/control/compile/unsupported.h"
 #include "node/control/routing/routing.h"
+#include "node/control/routing/routing_applications.h"
 #include "node/control/routing/routing_certs.h"
+#include "node/control/routing/routing_domains.h"
 #include "node/control/routing/routing_listeners.h"
 #include "node/control/routing/routing_lists.h"
 #include "node/control/routing/routing_pool.h"
 #include "node/control/routing/routing_shards.h"
 #include "node/control/routing/routing_share.h"
 #include "node/control/routing/routing_tcp.h"
+#include "node/control/routing/routing_tenants.h"
 #include "node/health/prober.h"
 
 #include <utlist.h>
@@ -46,6 +49,7 @@ struct route {
     bool is_pinned : 1; /* see route_set_pinned */
     bool admitted : 1;
     bool terminates_tls : 1;
+    bool is_stream : 1;
     bool requires_tls : 1; /* with terminates_tls: it refuses plaintext requests */
     bool has_client_auth : 1;
     bool has_on_demand : 1;
@@ -75,10 +79,11 @@ struct route_extra {
     uint64_t cert_hlc; /* age of its claim on the certificate; set by admission */
     struct route *cert_prev, *cert_next;
     struct route *table_prev, *table_next;
-    struct route *sibling;     /* the next entry of the same Route; see routing_hosts.h */
-    uint32_t host_number;      /* 0, or the position in spec.aliases counted from 1 */
-    bool is_repeat;            /* another route has this one as its sibling */
-    struct tls_target *target; /* Reencrypt */
+    struct route *sibling;         /* the next entry of the same Route; see routing_hosts.h */
+    uint32_t host_number;          /* 0, or the position in spec.aliases counted from 1 */
+    bool is_repeat;                /* another route has this one as its sibling */
+    struct tls_target *target;     /* Reencrypt */
+    struct route_demands *demands; /* routing_applications.c */
 };
 
 struct host {
@@ -96,8 +101,10 @@ struct host {
     bool is_split;                /* it is in PROXY_TABLE_HTTP and PROXY_TABLE_HTTPS */
     bool has_local_copy;          /* see proxy_on_demand.h */
     bool has_new_restriction : 1; /* a restricting route may take the requests of other routes */
-    bool is_urgent : 1;     /* a restriction has changed, so the host does not wait for names */
-    bool may_be_shared : 1; /* it has had routes of several namespaces at one time */
+    bool is_urgent : 1;       /* a restriction has changed, so the host does not wait for names */
+    bool may_be_shared : 1;   /* it has had routes of several namespaces at one time */
+    bool is_followed : 1;     /* domains_flush has seen its last mark */
+    bool proves_too_much : 1; /* see routing_domains.h; its Stream routes are refused */
     char name[];
 };
 
@@ -120,6 +127,7 @@ struct host_tls {
 enum flush_stage {
     FLUSH_IDLE = 0,
     FLUSH_PLACEMENT,
+    FLUSH_APPLICATIONS,
     FLUSH_GAINING_POOLS,
     FLUSH_HOSTS,
     FLUSH_COMMIT,
@@ -180,6 +188,9 @@ struct routing {
     const struct object *settings;
     struct unsupported unsupported;
     struct routing_lists lists;
+    struct routing_tenants tenants;
+    struct routing_domains domains;
+    struct routing_applications applications;
     struct changed_grant *changed_grants;   /* routing_grants.c */
     struct outdated_route *outdated_routes; /* see grants_update_next */
     uint64_t withdrawals;                   /* see routing_withdrawals */

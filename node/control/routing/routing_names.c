@@ -167,10 +167,10 @@ static void name_sync(struct routing *routing, struct endpoint_node *node, const
                       uint64_t interval_ms, uint64_t hold_ms)
 {
     /* Non-owners need the ports of SRV records to detect loops between TcpRoutes. */
-    bool wanted =
-        pool_serves(node->pool) &&
-        (pool_is_active(routing, node->pool) || (node_is_srv(node) && !pool_is_idle(node->pool))) &&
-        node_is_offered(node);
+    bool wanted = pool_serves(node->pool) &&
+                  (pool_is_active(routing, node->pool) || node->pool->resolves_always ||
+                   (node_is_srv(node) && !pool_is_idle(node->pool))) &&
+                  node_is_offered(node);
     char *host = servers != NULL ? resolver_name_at(node->host, servers, node->pool->name)
                                  : mem_strdup(node->host);
     if (node->watch != NULL && (!wanted || strcmp(resolver_watch_host(node->watch), host) != 0)) {

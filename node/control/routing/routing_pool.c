@@ -305,7 +305,7 @@ void pools_endpoint_change(struct routing *routing, const struct object *now,
 
 bool pool_is_idle(const struct pool *pool)
 {
-    return pool->routing->objects != NULL && pool->tcp_count == 0 &&
+    return pool->routing->objects != NULL && pool->tcp_count == 0 && !pool->resolves_always &&
            !pool_is_active(pool->routing, pool);
 }
 
@@ -455,6 +455,7 @@ void pool_free(struct routing *routing, struct pool *pool)
     routing->recent_pool = NULL;
     HASH_DEL(routing->pools, pool);
     checks_drop(routing, pool);
+    applications_drop_pool(pool);
     pool_unload(pool);
     pool_show(routing, pool, NULL);
     if (pool_is_extended(pool)) {

@@ -96,6 +96,7 @@ struct pool {
     struct backend *backend;     /* NULL while it is idle, and before a proxy is attached */
     struct endpoint_node *nodes; /* complete if is_loaded; see pool_endpoints */
     void *routes;                /* routing_pool.c */
+    struct pool_application *application; /* routing_applications.c; may be NULL */
     struct pool *marked_next;
     uint64_t created_hlc;    /* of the Backend */
     uint64_t sampled_shards; /* scratch of failover/endpoint_sample.c */
@@ -115,15 +116,16 @@ struct pool {
     bool has_nameservers : 1;
     bool waf_only : 1;
     bool is_udp : 1;
-    bool keeps_port : 1;   /* it has clientPorts */
-    bool sets_wait : 1;    /* pools_longest_wait_ms has to read the Backend */
-    bool target_stale : 1; /* the object, or its certificate, has changed */
-    bool starts_down : 1;  /* it has a check with startDown */
-    bool is_shared : 1;    /* routing_pool.c */
-    bool had_names : 1;    /* an endpoint is or was a DNS name */
-    bool had_sockets : 1;  /* or a Unix socket */
-    bool is_finishing : 1; /* in routing_shards.finishing */
-    bool is_counted : 1;   /* scratch of host_endpoint_bytes */
+    bool keeps_port : 1;      /* it has clientPorts */
+    bool sets_wait : 1;       /* pools_longest_wait_ms has to read the Backend */
+    bool target_stale : 1;    /* the object, or its certificate, has changed */
+    bool starts_down : 1;     /* it has a check with startDown */
+    bool is_shared : 1;       /* routing_pool.c */
+    bool had_names : 1;       /* an endpoint is or was a DNS name */
+    bool had_sockets : 1;     /* or a Unix socket */
+    bool resolves_always : 1; /* routing_applications.c needs its addresses on every node */
+    bool is_finishing : 1;    /* in routing_shards.finishing */
+    bool is_counted : 1;      /* scratch of host_endpoint_bytes */
     bool marked : 1;
     bool is_loaded : 1;
     bool is_listed : 1; /* in routing->loaded_pools, which counts as a user */

@@ -148,6 +148,7 @@ static void tcp_route_remove(struct routing *routing, const struct object *objec
     for (size_t i = 0; i < route->pool_count; i++) {
         route->pools[i]->tcp_count--;
     }
+    applications_count_port_route(route, -1);
     pools_release(routing, route->pools, route->pool_count);
     tcp_route_tls_remove(routing, route);
     mem_free(route->addresses.items);
@@ -191,6 +192,7 @@ static void tcp_route_add(struct routing *routing, const struct object *object)
     for (size_t i = 0; i < pool_count; i++) {
         route->pools[i]->tcp_count++;
     }
+    applications_count_port_route(route, 1);
     tcp_route_tls_add(routing, route);
     route->claims = claims_use(routing, port_route_ports(spec), kind_is_udp_route(object->kind));
     DL_PREPEND(route->claims->routes, route);

@@ -37,6 +37,7 @@ struct tcp_addresses {
 };
 
 struct tcp_route_tls {
+    const struct routing *routing;
     struct cert *cert;
     struct tcp_route *cert_prev, *cert_next;
 };
@@ -53,6 +54,7 @@ struct tcp_route {
     struct tcp_addresses addresses;
     struct tcp_route_tls *tls; /* NULL: it does not terminate TLS */
     bool admitted;
+    bool protects;         /* routing_applications.c */
     char *claimed_by;      /* id of the route that has the port, or NULL */
     uint16_t claimed_port; /* the first that claimed_by has */
     uint64_t mask;         /* the shards that select it; 0 while there are none */

@@ -14,6 +14,7 @@ void tcp_route_tls_add(struct routing *routing, struct tcp_route *route)
     }
     char *id = mem_printf("%s/%s", route->object->message->metadata->namespace_, tls->certificate);
     route->tls = mem_new(sizeof(*route->tls));
+    route->tls->routing = routing;
     route->tls->cert = certs_use(routing, id);
     DL_APPEND2(route->tls->cert->tcp_routes, route, tls->cert_prev, tls->cert_next);
     mem_free(id);
@@ -40,6 +41,9 @@ void tcp_routes_mark_tls(struct routing *routing)
 const char *tcp_route_certificate_error(const struct tcp_route *route)
 {
     const struct cert *cert = route->tls != NULL ? route->tls->cert : NULL;
+    if (cert != NULL && domains_proves_too_much(route->tls->routing, route->object->id, cert)) {
+        return PROVES_TOO_MUCH_TEXT;
+    }
     if (cert == NULL || (cert->tls != NULL && cert->was_valid)) {
         return NULL;
     }

@@ -64,6 +64,7 @@ void route_tls_add(struct routing *routing, struct route *route)
         return;
     }
     route->terminates_tls = route_tls_terminates(tls);
+    route->is_stream = tls->termination == SKEIN__ROUTE_TLS__TERMINATION__Stream;
     route->requires_tls = !route_accepts_plaintext(route_spec(route_object(route)));
     route->has_client_auth = tls->client_auth != NULL;
     route->has_on_demand = tls->on_demand != NULL;
@@ -283,6 +284,13 @@ static size_t choose_certificates(const struct routing *routing, const struct ho
     }
     return certs_choose(routing, route_object(decider)->message->metadata->namespace_, host->name,
                         chosen);
+}
+
+size_t host_own_certificates(const struct routing *routing, const struct host *host,
+                             struct cert *ret_certs[TLS_CERT_PAIRS_MAX])
+{
+    size_t count = choose_certificates(routing, host, host_tls_decider(host), ret_certs);
+    return count != 0 && ret_certs[0]->tls != NULL ? count : 0;
 }
 
 static const struct cert *flawed_certificate(struct cert *const *chosen, size_t count)
@@ -813,6 +821,7 @@ void routing_tls_flush(struct routing *routing)
     const Skein__SettingsSpec *spec = settings_spec_of(routing);
     const Skein__SettingsTls *tls = spec != NULL ? spec->tls : NULL;
     routing->tls_marked = false;
+    routing->domains.are_proofs_stale = true;
     certs_set_standard(routing, tls != NULL ? tls->default_certificate : NULL);
     set_policy(routing, tls);
     bool tickets_off = compile_proxy_tls(spec).tickets_off;

@@ -84,4 +84,9 @@ struct shown_certificate host_shown_certificate(const struct routing *routing,
 /* A new clause about a fault, which names no Certificate of another namespace. */
 char *shown_certificate_fault(const struct shown_certificate *shown, const char *name);
 
+/* The usable Certificates that the routes of a host with a TLS decider supply. Returns their
+ * number. */
+size_t host_own_certificates(const struct routing *routing, const struct host *host,
+                             struct cert *ret_certs[TLS_CERT_PAIRS_MAX]);
+
 #endif

@@ -19,6 +19,7 @@
 #include "proto/compat/unknown.h"
 #include "proto/route_access.h"
 #include "proto/secrets.h"
+#include "proto/tenants.h"
 #include "proto/validate/alerts.h"
 #include "proto/validate/no_effect.h"
 #include "proto/validate/route_cache.h"
@@ -601,6 +602,12 @@ void status_fill(const struct routing *routing, const struct gossip *core,
         status_warn(object, tracing_warning((const Skein__SettingsSpec *)message->spec));
         const Skein__SettingsSpec *spec = (const void *)message->spec;
         status_warn(object, alerts_warning(spec));
+        if (settings_secret_header(spec) != NULL && tenants_exist(routing)) {
+            status_warn(object,
+                        mem_printf("the endpoints of tenants get the secret header %s; move "
+                                   "it to a Policy of each namespace that needs it",
+                                   settings_secret_header(spec)));
+        }
         status_warn(object, header_bytes_warning(spec));
         status_http3_settings(routing, object);
         const char *error = routing_settings_error(routing);
@@ -631,6 +638,9 @@ void status_fill(const struct routing *routing, const struct gossip *core,
     warn_of_unsupported(routing, object);
     status_warn(object, probe_tls_warning(routing, object));
     egress_warnings(routing, object, status_warn);
+    if (routing->live == NULL) {
+        domains_warnings(routing, object, status_warn);
+    }
     status_endpoints(routing, object);
     status_client_limits(routing, object);
 }

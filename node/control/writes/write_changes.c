@@ -15,9 +15,11 @@
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_tcp.h"
 #include "node/control/status/placement.h"
+#include "node/control/writes/inherited_trust.h"
 #include "node/control/writes/overtaking.h"
 #include "node/control/writes/quotas.h"
 #include "node/control/writes/write_policies.h"
+#include "node/control/writes/write_tenants.h"
 #include "node/control/writes/writes.h"
 #include "proto/compat/lockout.h"
 #include "store/writer.h"
@@ -281,6 +283,9 @@ static int check_limits(struct staging_state *staging, size_t index)
     const struct admin_change *change = &staging->effect.changes[index];
     size_t mark = objects_mark(control->objects);
     int rc = write_policies_check(control, &staging->effect, index, &staging->err);
+    if (rc == RC_OK && index < staging->changed) {
+        rc = write_tenants_check(control, &staging->changes[index], &staging->err);
+    }
     if (rc == RC_OK) {
         rc = routing_limits_add(&staging->sets, control->routing, control->objects, change,
                                 &staging->err);
@@ -350,6 +355,7 @@ static void end_phase(struct staging_state *staging)
         for (size_t i = 0; staging->further != NULL && i < staging->further->count; i++) {
             row_batch_add(batch, &staging->further->rows[i]);
         }
+        inherited_trust_mark(control, staging->changes, staging->changed, batch);
         bool is_recorded = !must_free_space(control, staging->changes, staging->changed);
         staging->recorder =
             history_recorder_new(control->history, staging->changes,

@@ -48,6 +48,7 @@ struct proxy_defaults {
     /* 5 s, 30 s, 30 s, 1 h, 10 s, 300 s, none, 5 s, 1 s, 1 s unless configured */
     struct proxy_timeouts timeouts;
     enum forwarded_policy forwarded;
+    bool appends_for_proxies; /* `forwarded` applies only to peers that are not trusted */
     enum dot_segments dot_segments;
     uint32_t header_bytes_max;      /* 32768 */
     uint32_t header_count_max;      /* 128 */

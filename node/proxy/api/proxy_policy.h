@@ -164,6 +164,10 @@ struct proxy_backend {
     uint32_t idle_ms;                           /* 0: learned */
     uint32_t requests_per_connection_max;       /* 0: no limit */
     struct port_span client_ports;              /* see client_port.h; all zero: off */
+    /* The headers in which routes pass an identity to these endpoints, each with a newline, or
+     * NULL. A final `*` stands for any text, and "*" alone for all headers that HTTP does not need.
+     */
+    const char *identity_headers;
     struct tls_target *tls; /* endpoints speak TLS, like this; NULL: they do not */
 };
 

@@ -65,10 +65,9 @@ void client_address_choose(struct exchange *exchange, const struct exchange_requ
     }
 }
 
-bool client_address_trusts(const struct exchange *exchange, const struct addr *peer)
+const struct fwd_source *client_address_source(const struct exchange *exchange)
 {
-    const struct fwd_source *source = source_of(&exchange->host->rules, exchange->rule);
-    return source != NULL && cidr_set_has(source->trusted, peer);
+    return exchange->rule->has_matcher ? source_of(&exchange->host->rules, exchange->rule) : NULL;
 }
 
 struct addr client_address_for_rule(const struct exchange *exchange,

@@ -31,8 +31,8 @@ void client_address_set(struct exchange *exchange, const struct exchange_request
 void client_address_choose(struct exchange *exchange, const struct exchange_request *request,
                            const struct rules *rules, const struct rule *rule);
 
-/* Whether spec.clientAddress of the exchange's rule trusts the peer. */
-bool client_address_trusts(const struct exchange *exchange, const struct addr *peer);
+/* Returns spec.clientAddress of the exchange's rule, or NULL. */
+const struct fwd_source *client_address_source(const struct exchange *exchange);
 
 /* Returns the client as another rule of the exchange's host would identify it. */
 struct addr client_address_for_rule(const struct exchange *exchange,

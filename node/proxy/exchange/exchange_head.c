@@ -8,6 +8,7 @@
 #include "node/proxy/exchange/exchange_int.h"
 #include "node/proxy/exchange/exchange_tls.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/forwarded_headers.h"
 #include "node/proxy/exchange/identity.h"
 #include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/log/access_log.h"
@@ -70,6 +71,12 @@ static void meet_expectation(struct exchange *exchange, const struct h1_head *he
     }
 }
 
+/* A rule with a matcher may have a clientAddress, which can name any header. */
+static inline bool has_claims(const struct exchange *exchange, const struct h1_head *head)
+{
+    return (head->present & FWD_CLAIMS) != 0 || exchange->rule->has_matcher;
+}
+
 /* Runs the steps that add or remove fields. Each appends to the worker's field list. */
 static __attribute__((noinline)) enum reason
 edit_request(struct exchange *exchange, const struct exchange_request *request,
@@ -84,11 +91,13 @@ edit_request(struct exchange *exchange, const struct exchange_request *request,
     if (exchange->rule->termination != PROXY_PLAIN) {
         exchange_tell_tls(exchange, request, added);
     }
-    if (exchange->rule->appends_for_proxies ||
-        (base != NULL && !exchange->rule->forwarded_set &&
-         base->spec->forwarded == SKEIN__FORWARDED_POLICY__Trusted)) {
-        identity_strip_forwarded(exchange, request);
+    if (has_claims(exchange, head)) {
+        enum reason reason = forwarded_headers_decide(exchange, request, base, added, how);
+        if (reason != REASON_NONE) {
+            return reason;
+        }
     }
+    identity_strip_for_application(exchange, &request->message);
     if (exchange->policy != NULL || base != NULL) {
         enum reason reason = filters_on_forward(exchange, request, path, base, how);
         if (reason != REASON_NONE) {
@@ -163,9 +172,9 @@ enum reason exchange_build_head(struct exchange *exchange, const struct exchange
         .te_trailers = head->te_trailers,
     };
     if (exchange->policy != NULL || base != NULL || exchange->rule->termination != PROXY_PLAIN ||
-        exchange->rule->appends_for_proxies ||
         (head->present & (H1_BIT(H1_MAX_FORWARDS) | H1_BIT(H1_EXPECT))) != 0 ||
-        loop_is_possible(head, &how)) {
+        has_claims(exchange, head) || loop_is_possible(head, &how) ||
+        backend_endpoints(exchange->backend)->policy.identity_headers != NULL) {
         enum reason reason = edit_request(exchange, request, path, base, &how);
         if (reason != REASON_NONE) {
             return reason;

@@ -10,7 +10,6 @@
 #define FILTER_TABLE(X)                                                                            \
     X(merge_slashes) /* before any filter that reads the path */                                   \
     X(trusted_proxies)                                                                             \
-    X(route_proxies)                                                                               \
     X(request_id)                                                                                  \
     X(untraced)                /* before any filter that rejects or sends a subrequest */          \
     X(access_log)              /* before any filter that rejects */                                \

@@ -4,10 +4,12 @@
 #include "node/proxy/exchange/identity.h"
 
 #include "node/base/ascii.h"
+#include "node/base/log.h"
 #include "node/http/header_alias.h"
 #include "node/http/uri.h"
 #include "node/proxy/auth/session_cookies.h"
-#include "node/proxy/exchange/client_address.h"
+#include "node/proxy/route/backend.h"
+#include "node/proxy/route/catalog.h"
 #include "node/proxy/route/policy.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -18,10 +20,42 @@ static inline bool is_certificate_header(const struct rule *rule, const char *na
            guarded_name_matches(name, prefix, strlen(prefix));
 }
 
+static bool backend_guards(const struct backend *backend, const char *name, size_t len)
+{
+    const char *names =
+        backend != NULL ? backend_endpoints(backend)->policy.identity_headers : NULL;
+    return names != NULL && guarded_list_has(names, name, len);
+}
+
+/* A mirror gets the head of the request, and an error Backend a copy of it. */
+static bool is_for_application(const struct exchange *exchange, const char *name, size_t len)
+{
+    const struct policy *policy = exchange->rule->policy;
+    struct backend *const *service = policy != NULL ? policy->services : NULL;
+    while (service != NULL && *service != NULL && !backend_guards(*service, name, len)) {
+        service++;
+    }
+    return (service != NULL && *service != NULL) || backend_guards(exchange->backend, name, len);
+}
+
+static void strip_field(const struct exchange *exchange, struct h1_field *field, const char *name)
+{
+    enum { LOG_MS = 60000, NAME_SHOWN = 64 };
+    static _Thread_local uint64_t next_ms;
+    if (exchange->trace == NULL && worker_now(exchange->worker) >= next_ms && !field->drop) {
+        next_ms = worker_now(exchange->worker) + LOG_MS;
+        log_info("removed an identity header that a client sent", "route=%s header=%.*s",
+                 exchange->rule->route->name, MIN((int)field->name.len, NAME_SHOWN), name);
+    }
+    field->drop = true;
+    field->name.len = field->value.len = 0; /* templates also read dropped fields */
+}
+
 static enum header_guard guard_of(const struct exchange *exchange, const char *name, size_t len)
 {
     const struct rule *rule = exchange->rule;
-    if (rule != NULL && is_certificate_header(rule, name, len)) {
+    if (rule != NULL &&
+        (is_certificate_header(rule, name, len) || is_for_application(exchange, name, len))) {
         return GUARD_IDENTITY;
     }
     const struct policy *policy = rule != NULL ? rule->policy : NULL;
@@ -66,8 +100,7 @@ void identity_strip_head(const struct exchange *exchange, const struct http_mess
         const char *name = request->bytes + field->name.off;
         if (is_certificate_header(rule, name, field->name.len) ||
             (has_identity && is_stripped(rule, name, field->name.len, authenticated))) {
-            field->drop = true;
-            field->name.len = field->value.len = 0; /* templates also read dropped fields */
+            strip_field(exchange, field, name);
         }
     }
     /* On a route with auth.oidc, the filter oidc_cookies takes them. */
@@ -76,27 +109,22 @@ void identity_strip_head(const struct exchange *exchange, const struct http_mess
     }
 }
 
-static bool is_proxy_header(const char *name, size_t len)
+void identity_strip_for_application(const struct exchange *exchange,
+                                    const struct http_message *request)
 {
-    static const char prefix[] = "x-forwarded-";
-    static const char real_ip[] = "x-real-ip";
-    return (len > strlen(prefix) && guarded_name_matches(name, prefix, strlen(prefix))) ||
-           (len == strlen(real_ip) && guarded_name_matches(name, real_ip, len));
-}
-
-void identity_strip_forwarded(const struct exchange *exchange,
-                              const struct exchange_request *request)
-{
-    if (exchange->peer_trusted || exchange->is_subrequest || exchange->rule->forward != NULL) {
+    const struct policy *policy = exchange->rule->policy;
+    if (backend_endpoints(exchange->backend)->policy.identity_headers == NULL &&
+        (policy == NULL || policy->services == NULL)) {
         return;
     }
-    const struct h1_head *head = request->message.head;
-    for (uint32_t i = 0; i < head->field_count; i++) {
-        struct h1_field *field = &head->fields[i];
-        if (field->id != H1_X_FORWARDED_FOR &&
-            is_proxy_header(request->message.bytes + field->name.off, field->name.len) &&
-            !client_address_trusts(exchange, request->client)) {
-            field->drop = true;
+    const Skein__RouteAuth *auth =
+        policy != NULL && policy->auth_id != 0 ? policy->spec->auth : NULL;
+    for (uint32_t i = 0; i < request->head->field_count; i++) {
+        struct h1_field *field = &request->head->fields[i];
+        const char *name = request->bytes + field->name.off;
+        if (is_for_application(exchange, name, field->name.len) &&
+            !route_reads_header(auth, name, field->name.len)) {
+            strip_field(exchange, field, name);
         }
     }
 }
@@ -189,7 +217,7 @@ void identity_strip_trailers(const struct exchange *exchange, struct buf *traile
         policy != NULL && policy->spec != NULL && policy->spec->drop_unusual_headers;
     while (http_fields_next(&rest, &field)) {
         if (guard_of(exchange, field.name, field.name_len) == GUARD_NONE &&
-            !header_alias_is_forwarded(field.name, field.name_len) &&
+            !header_alias_is_claim(field.name, field.name_len) &&
             !(drops_unusual && h1_name_is_unusual(field.name, field.name_len))) {
             size_t size = (size_t)(rest.data - field.name);
             memmove(trailers->data + kept, field.name, size);

@@ -36,9 +36,9 @@ void identity_strip_credentials(const struct exchange *exchange,
  * into the headers. A non-owner leaves the trailers to the owner. */
 void identity_strip_trailers(const struct exchange *exchange, struct buf *trailers);
 
-/* For `forwarded: Trusted`: drops X-Forwarded-Prefix and its kind unless a trusted proxy sent them.
- */
-void identity_strip_forwarded(const struct exchange *exchange,
-                              const struct exchange_request *request);
+/* Removes the headers in which any route passes an identity to the application of the exchange's
+ * Backend, or to a service of its route. The credential that the route has verified stays. */
+void identity_strip_for_application(const struct exchange *exchange,
+                                    const struct http_message *request);
 
 #endif

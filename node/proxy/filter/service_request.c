@@ -23,9 +23,14 @@ static bool is_replaced(const struct filter *filter, const struct h1_edits *edit
 
 static bool is_copied(const struct filter *filter, const struct h1_field *field, const char *name)
 {
-    static const char *const prefixes[] = {"x-forwarded-",    "x-original-", "x-real-ip", "x-ssl",
-                                           "x-auth-request-", "content-",    "if-",       "range"};
-    const uint64_t omitted = H1_BIT(H1_HOST) | H1_BIT(H1_FORWARDED) | H1_BIT(H1_EXPECT) |
+    static const char *const prefixes[] = {"x-original-", "x-auth-request-", "content-", "if-",
+                                           "range"};
+    /* A service may read the claims of a CDN, such as CF-Connecting-IP, if the CDN is trusted. */
+    uint64_t claims = FWD_CLAIMS;
+    if (filter->exchange->peer_trusted && (name[0] | 0x20) != 'x') {
+        claims &= ~H1_BIT(H1_PROXY_CLAIM);
+    }
+    const uint64_t omitted = claims | H1_BIT(H1_HOST) | H1_BIT(H1_EXPECT) |
                              H1_BIT(H1_TRANSFER_ENCODING) | H1_BIT(H1_ACCEPT_ENCODING);
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
         size_t len = strlen(prefixes[i]);

@@ -33,6 +33,7 @@ static void set_release(struct qsbr_node *node)
     }
     set_zones_free(set->zones);
     mem_free(unconst(set->policy.hash_name));
+    mem_free(unconst(set->policy.identity_headers));
     tls_target_unref(set->policy.tls);
     mem_free(set->identities);
     mem_free(set->by_addr);
@@ -430,6 +431,9 @@ static void set_policy(struct endpoint_set *set, const struct proxy_backend *pol
 {
     set->policy = *policy;
     set->policy.hash_name = policy->hash_name == NULL ? NULL : mem_strdup(policy->hash_name);
+    if (policy->identity_headers != NULL) {
+        set->policy.identity_headers = mem_strdup(policy->identity_headers);
+    }
     if (policy->tls != NULL) {
         tls_target_ref(policy->tls);
     }

@@ -47,7 +47,7 @@ struct endpoint_set {
 
     /* Requests read the fields from here on, so they are adjacent. */
     uint64_t extended_in;        /* the last generation that added or enabled an endpoint */
-    struct proxy_backend policy; /* hash_name is the set's own, tls a reference */
+    struct proxy_backend policy; /* the texts are the set's own, tls a reference */
     uint32_t count;              /* all that are configured */
     uint32_t usable_count;       /* those in front: with a weight and not draining */
     uint32_t weight_total;       /* of the usable ones */

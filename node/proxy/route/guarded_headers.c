@@ -4,11 +4,11 @@
 #include "node/proxy/route/guarded_headers.h"
 
 #include "node/base/mem.h"
+#include "node/http/h1_head.h"
 #include "proto/header_names.h"
 
 #include <ctype.h>
 #include <string.h>
-#include <strings.h>
 
 enum { CREDENTIAL_SLOTS = 4093 };
 
@@ -42,8 +42,9 @@ static void count_credential(const struct guarded_header *item, int step)
 void guarded_headers_add(struct guarded_headers *set, const char *name, enum header_guard guard)
 {
     set->items = mem_grow(set->items, set->count + 1, sizeof(*set->items));
+    bool is_pattern = guard == GUARD_IDENTITY && strchr(name, '*') != NULL;
     set->items[set->count++] = (struct guarded_header){mem_strdup(name), strlen(name), guard,
-                                                       ROUTE_IDENTITY_HEADER, false};
+                                                       ROUTE_IDENTITY_HEADER, is_pattern};
     set->has_identity = set->has_identity || guard == GUARD_IDENTITY;
 }
 
@@ -51,7 +52,7 @@ void guarded_headers_add_edits(struct guarded_headers *set, const Skein__HeaderA
 {
     for (size_t i = 0; edits != NULL && i < edits->n_request; i++) {
         const Skein__HeaderAction *edit = edits->request[i];
-        bool from_certificate = edit->value != NULL && strstr(edit->value, "%{cert.") != NULL;
+        bool from_certificate = header_edit_passes_certificate(edit);
         if (edit->action != SKEIN__HEADER_ACTION__ACTION__Add) {
             guarded_headers_add(set, header_edit_name(edit),
                                 from_certificate ? GUARD_IDENTITY : GUARD_TRAILERS);
@@ -76,7 +77,7 @@ void guarded_headers_add_identities(struct guarded_headers *set, const struct gu
     enum { SEARCHED_MAX = 256 }; /* a larger set takes duplicates, so the time stays linear */
     for (size_t i = 0; i < from->count; i++) {
         const struct guarded_header *item = &from->items[i];
-        if (item->guard == GUARD_IDENTITY && strcasecmp(item->name, "Authorization") != 0 &&
+        if (item->guard == GUARD_IDENTITY && !header_is_verified_by_endpoint(item->name) &&
             (set->count > SEARCHED_MAX ||
              guarded_headers_find(set, item->name, item->len) != GUARD_IDENTITY)) {
             guarded_headers_add(set, item->name, GUARD_IDENTITY);
@@ -107,6 +108,21 @@ bool guarded_name_matches(const char *received, const char *name, size_t len)
         same++;
     }
     return same == len;
+}
+
+bool guarded_list_has(const char *list, const char *name, size_t len)
+{
+    if (list[0] == '*') {
+        return len != 0 && h1_name_id(name, len) == H1_OTHER;
+    }
+    for (const char *end; (end = strchr(list, '\n')) != NULL; list = end + 1) {
+        bool is_prefix = end[-1] == '*';
+        size_t size = (size_t)(end - list) - is_prefix;
+        if ((is_prefix ? len >= size : len == size) && guarded_name_matches(name, list, size)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static bool item_matches(const struct guarded_header *item, const char *name, size_t len)

@@ -39,7 +39,7 @@ void guarded_headers_add(struct guarded_headers *set, const char *name, enum hea
 void guarded_headers_add_edits(struct guarded_headers *set, const Skein__HeaderActions *edits);
 /* Adds a name of route_visit_names. `set` is a struct guarded_headers. */
 void guarded_headers_add_name(void *set, struct route_name name);
-/* Adds the identity headers of another set, except Authorization, which endpoints verify. */
+/* Adds the identity headers of another set, except those that endpoints verify. */
 void guarded_headers_add_identities(struct guarded_headers *set,
                                     const struct guarded_headers *from);
 void guarded_headers_deinit(struct guarded_headers *set);
@@ -61,6 +61,9 @@ static inline bool credential_names_exist(enum route_name_kind kind)
 {
     return atomic_load_explicit(&credential_name_totals[kind], memory_order_relaxed) != 0;
 }
+
+/* Searches proxy_backend.identity_headers. */
+bool guarded_list_has(const char *list, const char *name, size_t len);
 
 /* Compares len bytes as CGI and its descendants do: without case, and all punctuation as equal. */
 bool guarded_name_matches(const char *received, const char *name, size_t len);

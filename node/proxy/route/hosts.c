@@ -9,6 +9,7 @@
 #include "node/base/tenant.h"
 #include "node/http/uri.h"
 #include "node/proxy/api/proxy_on_demand.h"
+#include "node/proxy/api/proxy_reserved.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/local_copy.h"
 #include "node/proxy/route/matchers.h"
@@ -389,6 +390,16 @@ static struct host *find_deep_wildcard(const struct lookup *lookup, const char *
     return host;
 }
 
+static bool is_reserved(const struct lookup *lookup, const char *name, size_t len)
+{
+    const struct hosts *hosts = lookup->hosts;
+    const struct lookup denied = {hosts, lookup->table, PROXY_TABLE_DENIED, false};
+    return table_find(hosts, lookup->table, proxy_reserved_table(lookup->id), false, name, len) !=
+               NULL ||
+           table_find(hosts, lookup->table, denied.id, false, name, len) != NULL ||
+           find_deep_wildcard(&denied, name, len) != NULL;
+}
+
 /* Not inlined, so that an exact match does not pay for its stack frame. */
 __attribute__((noinline)) static struct host *find_after_miss(const struct hosts *hosts,
                                                               const struct host_table *table,
@@ -398,6 +409,9 @@ __attribute__((noinline)) static struct host *find_after_miss(const struct hosts
     const struct lookup lookup = {hosts, table, id, tls};
     const char *dot = memchr(name, '.', len);
     struct host *host = find_split(&lookup, false, name, len);
+    if (host == NULL && atomic_load(&hosts->had_reserved) && is_reserved(&lookup, name, len)) {
+        return NULL;
+    }
     if (host == NULL && dot != NULL && dot != name) {
         host = find_wildcard(&lookup, dot, len - (size_t)(dot - name));
     }
@@ -625,6 +639,30 @@ int hosts_set(struct hosts *hosts, const char *name, const struct proxy_rule *ru
     return hosts_set_in(hosts, PROXY_TABLE_DEFAULT, name, rules, count, tls, err);
 }
 
+static struct host *host_named(struct hosts *hosts, bool wildcard, const char *part)
+{
+    size_t len = strlen(part);
+    struct host *host = host_new(hosts, len);
+    host->catalog = hosts->catalog;
+    host->wildcard = wildcard;
+    host->name_len = (uint8_t)len;
+    memcpy(host->name, part, len);
+    refcnt_init(&host->refs);
+    return host;
+}
+
+void hosts_reserve(struct hosts *hosts, uint64_t id, const char *name, bool is_reserved)
+{
+    bool wildcard = false;
+    const char *part = name;
+    ASSERT(hosts->catalog->in_transaction);
+    if (check_name(name, &wildcard, &part, NULL) == RC_OK) {
+        atomic_store(&hosts->had_reserved, true);
+        change_add(hosts, id, wildcard, part,
+                   is_reserved ? host_named(hosts, wildcard, part) : NULL);
+    }
+}
+
 int hosts_set_in(struct hosts *hosts, uint64_t id, const char *name, const struct proxy_rule *rules,
                  size_t count, const struct proxy_host_tls *tls, struct err_info *err)
 {
@@ -634,15 +672,9 @@ int hosts_set_in(struct hosts *hosts, uint64_t id, const char *name, const struc
     if (rc != RC_OK) {
         return rc;
     }
-    size_t len = strlen(part);
     struct host *host = NULL;
     if (count != 0) {
-        host = host_new(hosts, len);
-        host->catalog = hosts->catalog;
-        host->wildcard = wildcard;
-        host->name_len = (uint8_t)len;
-        memcpy(host->name, part, len);
-        refcnt_init(&host->refs);
+        host = host_named(hosts, wildcard, part);
         bool is_forwarded = count == 1 && rules->forward != NULL && rules->target_count == 1 &&
                             rules->forward_identity.count == 0 &&
                             rules->forward_identity.selector_count == 0 && rules->policy == NULL &&

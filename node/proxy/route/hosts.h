@@ -75,6 +75,7 @@ struct hosts {
     uint64_t key[2];
     _Atomic bool had_deep_wildcard; /* lookups skip "**." until one has been set */
     _Atomic bool had_split;         /* the same for PROXY_TABLE_HTTP and PROXY_TABLE_HTTPS */
+    _Atomic bool had_reserved;      /* the same for the entries of hosts_reserve */
     size_t used;                    /* slots with a hash, empty ones included */
     size_t live;
     struct catalog *catalog;
@@ -96,6 +97,9 @@ MUST_CHECK int hosts_set_in(struct hosts *hosts, uint64_t id, const char *name,
 /* The same in the default table. */
 MUST_CHECK int hosts_set(struct hosts *hosts, const char *name, const struct proxy_rule *rules,
                          size_t count, const struct proxy_host_tls *tls, struct err_info *err);
+
+/* As proxy_host_reserve. The entry is a host without rules, which no lookup returns. */
+void hosts_reserve(struct hosts *hosts, uint64_t id, const char *name, bool is_reserved);
 
 /* The two steps that end a transaction. The first returns the new table, or NULL if the changes
  * can be made in place. Control thread. */

@@ -123,7 +123,7 @@ bool client_sources_exist(void)
 
 const struct matchers *matchers_with_client_source(const struct rules *rules)
 {
-    const struct policy *policy = rules->rules[0].policy;
+    const struct policy *policy = rules->count != 0 ? rules->rules[0].policy : NULL;
     if (policy != NULL && policy->selectors != NULL) {
         rules = policy->selectors;
     }

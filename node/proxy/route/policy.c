@@ -131,9 +131,7 @@ static Skein__RouteSpec *policy_spec(const Skein__RouteSpec *spec)
     copy.host = copy.path = NULL;
     copy.n_aliases = copy.n_listeners = copy.n_allow_from = copy.n_deny_from = 0;
     copy.match = NULL;
-    if (spec->forwarded != SKEIN__FORWARDED_POLICY__Trusted) {
-        copy.client_address = NULL;
-    }
+    copy.client_address = NULL;
     copy.tls = NULL;
     copy.timeouts = NULL;
     return message_share(&copy.base);
@@ -354,8 +352,7 @@ int policy_base_new(const struct proxy_defaults *defaults, struct catalog *catal
     refcnt_init(&base->refs);
     int rc = base_fill(base, defaults, catalog, err);
     bool asks = base->chain.configs != NULL || base->limiter != NULL ||
-                base->spec->n_error_pages != 0 || base->deny != NULL ||
-                base->spec->forwarded == SKEIN__FORWARDED_POLICY__Trusted;
+                base->spec->n_error_pages != 0 || base->deny != NULL;
     if (rc != RC_OK || !asks) {
         policy_base_unref(base);
         return rc != RC_OK ? err_prefix(err, rc, "settings") : RC_OK;

@@ -422,17 +422,15 @@ static bool in_same_namespace(const struct rule *a, const struct rule *b)
 }
 
 /* A rule without a policy and without targets stands for a refused route. */
-static bool inherits_identity(const struct rule *rule, const struct proxy_rule *from)
+static bool inherits_identity(const struct rule *rule)
 {
-    return from->match != NULL && from->match->clients.count != 0 &&
-           rule->termination != PROXY_PASSTHROUGH &&
+    return rule->termination != PROXY_PASSTHROUGH &&
            (rule->policy != NULL || rule->target_count != 0);
 }
 
-/* A route with match.clients usually bypasses the login of another route to the same application,
- * so it removes the identity headers of its namespace. The first such rule owns the shared set. */
-static void inherit_identity(struct rules *rules, const struct proxy_rule *from, uint32_t first,
-                             bool *is_done)
+/* The routes of a site may reach one application at different addresses, so each removes the
+ * identity headers of all. The first rule of a namespace owns the shared set. */
+static void inherit_identity(struct rules *rules, uint32_t first, bool *is_done)
 {
     const struct rule *owner = &rules->rules[first];
     struct guarded_headers names = {0};
@@ -440,14 +438,14 @@ static void inherit_identity(struct rules *rules, const struct proxy_rule *from,
         const struct rule *rule = &rules->rules[i];
         bool is_sibling = in_same_namespace(owner, rule);
         is_done[i] |= is_sibling;
-        if (is_sibling && rule->policy != NULL && rule->policy->auth_id != 0) {
+        if (is_sibling && rule->policy != NULL) {
             guarded_headers_add_identities(&names, &rule->policy->guarded);
         }
     }
     struct guarded_headers *shared = names.count != 0 ? mem_dup(&names, sizeof(names)) : NULL;
     for (uint32_t i = first; shared != NULL && i < rules->count; i++) {
         struct rule *rule = &rules->rules[i];
-        if (inherits_identity(rule, &from[i]) && in_same_namespace(owner, rule)) {
+        if (inherits_identity(rule) && in_same_namespace(owner, rule)) {
             rule->policy = rule->policy != NULL ? rule->policy : mem_new(sizeof(*rule->policy));
             rule->policy->guarded.inherited = shared;
             rule->policy->guarded.owns_inherited = i == first;
@@ -456,16 +454,13 @@ static void inherit_identity(struct rules *rules, const struct proxy_rule *from,
     }
 }
 
-static void inherit_identities(struct rules *rules, const struct proxy_rule *from)
+static void inherit_identities(struct rules *rules)
 {
-    if (rules->matcher_count == 0) {
-        return;
-    }
-    bool *is_done = mem_array(rules->count, sizeof(*is_done));
-    for (uint32_t i = 0; i < rules->count; i++) {
+    bool *is_done = rules->count > 1 ? mem_array(rules->count, sizeof(*is_done)) : NULL;
+    for (uint32_t i = 0; is_done != NULL && i < rules->count; i++) {
         const struct rule *rule = &rules->rules[i];
-        if (!is_done[i] && rule->has_guarded_sibling && inherits_identity(rule, &from[i])) {
-            inherit_identity(rules, from, i, is_done);
+        if (!is_done[i] && rule->has_guarded_sibling && inherits_identity(rule)) {
+            inherit_identity(rules, i, is_done);
         }
     }
     mem_free(is_done);
@@ -532,7 +527,7 @@ int rules_init(struct rules *rules, struct catalog *catalog, const struct proxy_
         rules->matcher_count += from[i].match != NULL;
     }
     mark_guarded_siblings(rules);
-    inherit_identities(rules, from);
+    inherit_identities(rules);
     hide_sessions(rules);
     rules->index = index_new(rules, from);
     return RC_OK;

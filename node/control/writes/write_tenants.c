@@ -1,0 +1,128 @@
+/*
+ * Finds what is new in a tenant's Route or Endpoint, and has the routing index decide about it.
+ */
+#include "node/control/writes/write_tenants.h"
+
+#include "admin/server/show.h"
+#include "node/base/mem.h"
+#include "node/control/cluster/objects.h"
+#include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_hosts.h"
+#include "node/control/routing/routing_int.h"
+#include "proto/validate/validate.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static int refuse(const struct admin_change *change, const char *cause, const char *grant,
+                  struct err_info *err)
+{
+    int len = (int)strcspn(change->id, "/");
+    return err_set(err, RC_AUTH, "%s %s: %s; an admin can allow it with: skeinctl grant %.*s '%s'",
+                   change->kind->name, change->id, cause, len, change->id, grant);
+}
+
+/* ---- hosts ---- */
+
+static bool is_stored_in(const struct routing *routing, const char *id, const char *name,
+                         const struct route_table *table)
+{
+    const struct route *entry = route_entry(routing, id, name);
+    while (entry != nullptr && entry->host->table != table) {
+        entry = route_next_table(entry);
+    }
+    return entry != nullptr;
+}
+
+static int check_host(const struct routing *routing, const struct admin_change *change,
+                      const char *name, struct err_info *err)
+{
+    static const struct route_table missing = {.id = UINT64_MAX};
+    const char *tables[ROUTE_LISTENERS_MAX];
+    size_t count = route_table_names(((const Skein__Route *)change->message)->spec, tables);
+    for (size_t i = 0; i < count; i++) {
+        const struct route_table *table = table_find(routing, tables[i]);
+        if (table == nullptr && tables[i] != nullptr) {
+            table = &missing;
+        }
+        if (is_stored_in(routing, change->id, name, table)) {
+            continue;
+        }
+        char *cause = domains_refusal(routing, change->id, name, table);
+        if (cause != nullptr) {
+            int rc = refuse(change, cause, name, err);
+            mem_free(cause);
+            return rc;
+        }
+    }
+    return RC_OK;
+}
+
+/* A generated host is in the domain that an admin has given to a Shard. */
+static int check_route(const struct routing *routing, const struct admin_change *change,
+                       struct err_info *err)
+{
+    const struct object next = {
+        .kind = change->kind, .id = change->id, .message = unconst(change->message)};
+    const Skein__RouteSpec *spec = route_spec(&next);
+    int rc = RC_OK;
+    for (size_t number = spec->host == nullptr; rc == RC_OK && number <= spec->n_aliases;
+         number++) {
+        char name[NAME_LONG_MAX_BYTES + 1];
+        if (routing_host_of(routing, &next, number, name)) {
+            rc = check_host(routing, change, name, err);
+        }
+    }
+    return rc;
+}
+
+/* ---- addresses ---- */
+
+/* Other names are checked when they resolve. */
+static bool parse_address(const char *text, struct addr *ret_addr)
+{
+    static const char local[] = "localhost:";
+    const char *at = strstr(text, local);
+    if (at == nullptr || (at != text && at[-1] != '.')) {
+        return endpoint_address_is_ip(text) && addr_parse(text, ret_addr, nullptr) == RC_OK;
+    }
+    *ret_addr = (struct addr){.in4 = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}}};
+    addr_set_port(ret_addr, (uint16_t)strtoul(at + strlen(local), nullptr, 10));
+    return true;
+}
+
+static int check_endpoint(const struct control *control, const struct admin_change *change,
+                          struct err_info *err)
+{
+    const struct object *stored = objects_find(control->objects, change->kind, change->id);
+    if (stored != nullptr && stored->message->metadata->written_by >= change->writer) {
+        return RC_OK;
+    }
+    struct addr addr;
+    char backend[OBJECT_ID_MAX + 1];
+    char grant[ADDR_TEXT_MAX];
+    const char *address = ((const Skein__Endpoint *)change->message)->spec->address;
+    const char *cause = nullptr;
+    if (address != nullptr && parse_address(address, &addr)) {
+        cause = egress_needed_grant(control->routing, endpoint_backend_id(change->id, backend),
+                                    &addr, grant);
+    }
+    return cause != nullptr ? refuse(change, cause, grant, err) : RC_OK;
+}
+
+int write_tenants_check(const struct control *control, const struct admin_change *change,
+                        struct err_info *err)
+{
+    const struct object_message *message = (const void *)change->message;
+    if (change->writer != SKEIN__METADATA__WRITTEN_BY__Tenant || message == nullptr ||
+        message->spec == nullptr) {
+        return RC_OK;
+    }
+    if (change->kind->descriptor == &skein__route__descriptor) {
+        return check_route(control->routing, change, err);
+    }
+    if (change->kind->descriptor == &skein__endpoint__descriptor) {
+        return check_endpoint(control, change, err);
+    }
+    return RC_OK;
+}
