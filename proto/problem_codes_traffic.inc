@@ -60,7 +60,7 @@ X(ForwardedKept, ForwardedKept, WARNING, 0,
   "An upgrade has kept `forwarded: Append`, with which applications get the forwarded headers of any client.",
   "Check that the addresses are your proxies. Then set `forwarded: Trusted` in Settings, and list them in `trustedProxies`. "
   "To keep `Append`, remove the annotation `skein.dev/kept-from`.")
-X(GrantsKept, GrantsKept, WARNING, PROBLEM_IS_EVIDENT,
+X(GrantsKept, GrantsKept, NOTICE, PROBLEM_IS_EVIDENT,
   "An upgrade has granted tenants the local or protected addresses that they used.",
   "Review `grants` in `skeinctl describe KIND NAME`, and remove the annotation `skein.dev/kept-from`.")
 X(ProblemsOmitted, ProblemsOmitted, WARNING, 0,

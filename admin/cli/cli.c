@@ -193,7 +193,7 @@ const struct command commands[] = {
     {"token", HELP_SECURITY, "create --role ROLE NAME | list | get NAME... | revoke NAME...",
      "Manage API tokens.",
      OPTION_OUTPUT | OPTIONS_ACK | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_ROLE |
-         OPTION_EXPIRES | OPTION_DESCRIPTION | OPTION_ACCEPT,
+         OPTION_EXPIRES | OPTION_DESCRIPTION | OPTION_ACCEPT | OPTION_YES,
      1, ARGS_WORDS_MAX, cmd_token, "The secret of a new token is shown only once."},
     {"grant", HELP_SECURITY, "NAMESPACE GRANT...",
      "Let the tenants of a namespace use a host or an address.", OPTIONS_WRITE, 2, ARGS_WORDS_MAX,

@@ -5,7 +5,9 @@
 
 #include "admin/cli/context.h"
 #include "admin/cli/table.h"
+#include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
 
@@ -99,7 +101,10 @@ static int token_create(struct cli *cli, const char *name)
     json_t *answer;
     struct buf path = cli_path("/v1/tokens");
     cli_put_write_query(cli, &path);
-    code = cli_post(cli, path.data, document, &answer);
+    char *body = json_text(document, 0);
+    const struct request request = client_post_json(path.data, body);
+    code = cli_write(cli, &request, false, &answer);
+    mem_free(body);
     if (answer != NULL) {
         if (cli_is_text(cli)) {
             print_created(cli, name, answer);

@@ -339,8 +339,7 @@ static char *wildcard_refusal(const struct routing *routing, const char *id, con
     if (own.route != nullptr && own.hlc <= oldest_claim(routing, pattern).hlc) {
         return nullptr;
     }
-    return mem_printf("the host %s is below %s, which belongs to Route %s", name, pattern,
-                      wildcard->id);
+    return mem_printf("the host %s is below %s, which belongs to another namespace", name, pattern);
 }
 
 char *domains_refusal(const struct routing *routing, const char *id, const char *name,
@@ -355,7 +354,7 @@ char *domains_refusal(const struct routing *routing, const char *id, const char 
     }
     const struct route *owner = name_owner(routing, name);
     if (is_foreign(owner, id)) {
-        return mem_printf("the host %s belongs to Route %s on another port", name, owner->id);
+        return mem_printf("the host %s belongs to another namespace on another port", name);
     }
     const Skein__SettingsSpec *settings = settings_spec_of(routing);
     const Skein__Admission *rules = settings != nullptr ? settings->admission : nullptr;

@@ -477,7 +477,7 @@ struct egress_source {
     bool is_udp;
     bool is_tenants;     /* a tenant has chosen the address */
     bool is_written_out; /* a stored Endpoint has it, and no name */
-    bool is_new;         /* the address is about to be written */
+    bool is_new;         /* it is about to be written out */
     bool has_all_ports;  /* the Backend has clientPorts */
 };
 
@@ -607,14 +607,15 @@ decide_for(struct routing *routing, const struct egress_source *source, const st
 }
 
 const char *egress_needed_grant(struct routing *routing, const char *backend,
-                                const struct addr *addr, char ret_grant[ADDR_TEXT_MAX])
+                                const struct addr *addr, bool is_name,
+                                char ret_grant[ADDR_TEXT_MAX])
 {
     const struct pool *pool = pool_named(routing, backend);
     const struct egress_source source = {.id = backend,
                                          .writer = SKEIN__METADATA__WRITTEN_BY__Tenant,
                                          .is_udp = pool != NULL && pool->is_udp,
                                          .is_tenants = true,
-                                         .is_new = true};
+                                         .is_new = !is_name};
     struct egress_decision decision = decide_for(routing, &source, addr);
     (void)grant_of(&decision, ret_grant);
     return decision.grant != GRANT_NOTHING ? decision.denial : NULL;
@@ -707,7 +708,7 @@ const char *egress_provider_denial(struct routing *routing, const char *namespac
     struct egress_source source = {.id = id, .writer = writer};
     if (writer >= SKEIN__METADATA__WRITTEN_BY__Tenant && !has_allow_list &&
         !tenants_may_use_machine(routing, id, &to)) {
-        source.local_denial = "a tenant needs a grant or endpointPolicy.allow for a local address";
+        source.local_denial = "a tenant needs endpointPolicy.allow for a local address, or a grant";
     }
     struct egress_decision decision = decide_for(routing, &source, addr);
     bool is_internal = decision.listener == LISTEN_ADMIN || decision.listener == LISTEN_CLUSTER;

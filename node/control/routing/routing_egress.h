@@ -54,7 +54,8 @@ bool egress_restricts_provider(struct routing *routing, const char *namespace_, 
 
 /* Returns why a tenant needs a grant to add this address to a Backend (static), or NULL. */
 const char *egress_needed_grant(struct routing *routing, const char *backend,
-                                const struct addr *addr, char ret_grant[ADDR_TEXT_MAX]);
+                                const struct addr *addr, bool is_name,
+                                char ret_grant[ADDR_TEXT_MAX]);
 /* While the cluster keeps the trust of 0.6: by namespace, the set of the grants that its present
  * endpoints need (json_decref). */
 struct json_t *egress_needed_grants(struct routing *routing);

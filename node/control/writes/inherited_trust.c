@@ -165,11 +165,14 @@ static void report_forwarded(const struct control *control, struct findings *fin
         len += (size_t)snprintf(list + len, sizeof(list) - len, "%s%s", i != 0 ? ", " : "",
                                 addr_format_ip(&peers[i], text));
     }
-    findings_add(findings,
-                 &(struct problem_finding){
-                     .code = PROBLEM_ForwardedKept, .kind = "Settings", .subject = "default"},
-                 "the upgrade kept forwarded: Append, so clients can forge forwarded headers; %s%s",
-                 count != 0 ? "the likely proxies are " : "no proxy has been seen", list);
+    findings_add(
+        findings,
+        &(struct problem_finding){.code = PROBLEM_ForwardedKept,
+                                  .severity = count != 0 ? SEVERITY_WARNING : SEVERITY_NOTICE,
+                                  .kind = "Settings",
+                                  .subject = "default"},
+        "the upgrade kept forwarded: Append, so clients can forge forwarded headers; %s%s",
+        count != 0 ? "the likely proxies are " : "no proxy has been seen", list);
 }
 
 static void on_problems(void *self, struct findings *findings)

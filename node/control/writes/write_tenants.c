@@ -105,7 +105,7 @@ static int check_endpoint(const struct control *control, const struct admin_chan
     const char *cause = nullptr;
     if (address != nullptr && parse_address(address, &addr)) {
         cause = egress_needed_grant(control->routing, endpoint_backend_id(change->id, backend),
-                                    &addr, grant);
+                                    &addr, !endpoint_address_is_ip(address), grant);
     }
     return cause != nullptr ? refuse(change, cause, grant, err) : RC_OK;
 }

@@ -304,7 +304,7 @@ def test_mirrors_get_the_edited_request_after_authentication(nodes, service):
 
 def test_subrequests_use_the_protocol_of_their_backend(nodes, service, make_cluster):
     other = make_cluster(1).start()
-    apply(other, backend("service", service.address), route("any", "*", "service"))
+    apply(other, backend("service", service.address), route("any", "*", "service", forwarded="Append"))
     apply(nodes, backend("h2", f"127.0.0.1:{other[0].http_port}", protocol="Http2"),
           site("h2", forward("/h2-auth", backend="h2"), mirrors=[{"backend": "h2"}]))
     body = os.urandom(300000)

@@ -322,7 +322,7 @@ def test_a_route_for_some_clients_removes_the_identity_headers_of_its_host(nodes
         for code, _, body in curl(nodes, "office-or-login", *forged, path=path):
             seen = json.loads(body)
             assert (code, seen.get("x-user"), seen["authorization"]) == (200, user, "own") and "boss" not in body
-    assert send(nodes[1], "office-or-login", {"X-User": "own"}, "/open").json()["x-user"] == "own"
+    assert "x-user" not in send(nodes[1], "office-or-login", {"X-User": "own"}, "/open").json()
 
 
 def test_a_stored_secret_does_not_pass_to_another_issuer(nodes):

@@ -96,7 +96,7 @@ def test_a_probe_cannot_call_the_admin_api(pair, unique, tenant, make_origin):
 def test_an_admin_may_publish_the_api_but_an_editor_may_not(pair, unique):
     node, user = pair[0], editor(pair[0], unique)
     objects = site(unique, f"127.0.0.1:{node.admin_port}", rewrite={"host": "localhost"})
-    assert "admin rights" in apply(node, *objects)["Route"]
+    assert "refuses requests that have passed a route" in apply(node, *objects)["Route"]
     assert "denied" not in apply(node, *objects, user=user)["Backend"]  # nothing has changed
     responds(node, unique, 200, "/healthz")
     objects[0]["metadata"]["writtenBy"] = "Admin"

@@ -158,6 +158,7 @@ def test_a_removed_endpoint_is_created_again(nodes, register, make_origin):
 def test_a_refused_token_is_retried_slowly(nodes, register, make_origin, tmp_path):
     one, token = nodes[0], tmp_path / "token"
     serve(nodes, "revoked")
+    one.api.grant("default", "127.0.0.1")
 
     def issue(name):
         token.write_text(one.ctl("token", "create", "--role", "editor", "-n", "default", name, "--wait").stdout)
@@ -255,6 +256,7 @@ def test_restarts_and_a_bad_token_remove_nothing(make_cluster, make_origin, regi
     app, token = make_origin("app"), tmp_path / "token"
     one.api.put("settings", "default", STEADY)
     serve(cluster, "web", make_origin("fixed").address)
+    one.api.grant("default", "127.0.0.1")
 
     def issue(name):
         token.write_text(one.ctl("token", "create", "--role", "editor", "-n", "default", name, "--wait").stdout)

@@ -146,7 +146,7 @@ def test_what_the_key_ignores_does_not_reach_the_endpoint(site):
     "Host: {host}:1337", "X-Tenant: evil", "Cookie: tenant=evil", "X-Route: other",
 ])
 def test_a_header_that_changes_the_request_cannot_poison(site, line):
-    host = site.serve(numbered(FRESH), headers={"request": [
+    host = site.serve(numbered(FRESH), forwarded="Append", headers={"request": [
         {"name": "X-For", "value": "%{request.header.x-tenant}%{request.cookie.tenant}"}]})
     site.api.apply(route(f"other-{host.name}", host.name, "web", cache={}, tls=TLS,
                          match={"headers": [{"name": "X-Route", "value": "other"}]}))

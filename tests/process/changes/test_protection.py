@@ -495,6 +495,7 @@ def test_a_tenant_learns_nothing_about_other_namespaces(node):
     clear(node)
     made = node.api.call("POST", "/v1/tokens", thing("Token", "t", role="Editor", namespace="default")).json()
     tenant = {"headers": {"Authorization": "Bearer " + made["secret"]}}
+    node.api.grant("default", WILD)
     for wildcard in (locked("secret", host=WILD), site("secret", host=WILD)):
         node.api.apply({**wildcard, "metadata": {"namespace": "other", "name": "secret"}})
         taken = "Route default/api loses protection: it would take traffic that another namespace protects"

@@ -210,6 +210,7 @@ def test_a_tenant_makes_a_site_under_an_enforced_policy(space):
 
 def test_the_cluster_ca_certifies_a_site(space, tmp_path):
     node, words = space.nodes.front, (space.web, "--site", "--cluster-ca")
+    node.api.grant(space.name, "127.0.0.1", space.web)
     for user in ((), space.editor()):
         assert "clusterCa: {names:" in space.expose(*words, *user, code=1)
     assert "clusterCa: {names:" in node.ctl("ca").stderr

@@ -141,8 +141,10 @@ def test_forwarded_fields_of_untrusted_peers_are_dropped(shape, with_settings):
     shape.set()
     spoof = ["X-Forwarded-For: 192.0.2.1", "X-Forwarded-Proto: https", "Forwarded: for=192.0.2.1"]
     request = shape.seen(lines=spoof)
-    assert request.fields("x-forwarded-for") == ["192.0.2.1, 127.0.0.1"]
-    with_settings(trustedProxies=["10.0.0.0/8"])
+    assert request.fields("x-forwarded-for") == ["127.0.0.1"]
+    with_settings(forwarded="Append")
+    until(lambda: shape.seen(lines=spoof).fields("x-forwarded-for") == ["192.0.2.1, 127.0.0.1"], "Append keeps")
+    with_settings(trustedProxies=["10.0.0.0/8"], forwarded="Append")
     until(lambda: shape.seen(lines=spoof).fields("x-forwarded-for") == ["127.0.0.1"], "Append replaces")
     request = shape.echo.last()
     assert request.fields("x-forwarded-proto") == ["http"]

@@ -213,7 +213,7 @@ def test_hop_by_hop_and_forwarded_fields(link):
     seen, response = link.exchange(Message("GET /", [*hop, ("te", "trailers"), ("trailer", "x"),
                                                      ("x-forwarded-for", "192.0.2.1")]), Message(200, hop, b""))
     assert seen.others(ADDED) == [("te", "trailers")] and response.others() == []
-    assert ", ".join(seen.values("x-forwarded-for")) == "192.0.2.1, 127.0.0.1"
+    assert ", ".join(seen.values("x-forwarded-for")) == "127.0.0.1"
     assert seen.values("x-forwarded-proto") == [link.proto.SCHEME] and seen.values("x-forwarded-host") == [link.host]
 
 

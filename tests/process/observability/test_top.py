@@ -157,9 +157,13 @@ def test_the_command(tier: Any) -> None:
 
 
 def test_a_dry_run_of_a_ban_only_warns(tier: Any) -> None:
+    token = {"metadata": {"name": "behind-proxy"}, "spec": {"role": "Admin"}}
+    headers = {"Authorization": "Bearer " + tier[0].api.write("POST", "/v1/tokens", token, expect=201).json()["secret"],
+               "X-Forwarded-For": "junk, 2001:db8::7"}
+
     def warnings(address: str) -> str:
         return " ".join(tier[0].api.call("POST", "/v1/bans?dryRun=true", {"addresses": [address], "duration": "1h"},
-                                         {"X-Forwarded-For": "junk, 2001:db8::7"}, expect=200).json()["warnings"])
+                                         headers, expect=200).json()["warnings"])
 
     assert warnings("192.0.2.1") == ""
     assert "your own address" in warnings("2001:db8::/64")

@@ -91,6 +91,7 @@ def test_only_an_admin_writes_the_policy_and_its_inputs(space, editor, web):
               backend("login", web.address, namespace=space.name)]
     enforced = space.policy(fields, enforced=True)
     enforced["metadata"]["labels"] = {"site": "a"}
+    space.site.api.grant(space.name, web.address)
     space.write(space.route(), space.policy(fields), *inputs, headers=editor)
     assert is_forbidden(space, editor, enforced)
     space.write(enforced)
