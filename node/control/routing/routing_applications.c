@@ -76,8 +76,8 @@ static struct pool_application *application_of(struct pool *pool)
 
 static bool is_protected(const struct pool *pool)
 {
-    return pool != nullptr && pool->application != nullptr &&
-           pool->application->protecting_count != 0;
+    return pool != nullptr && (pool->waf_only || (pool->application != nullptr &&
+                                                  pool->application->protecting_count != 0));
 }
 
 /* ---- routes ---- */

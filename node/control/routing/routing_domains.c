@@ -342,8 +342,8 @@ static char *wildcard_refusal(const struct routing *routing, const char *id, con
     return mem_printf("the host %s is below %s, which belongs to another namespace", name, pattern);
 }
 
-char *domains_refusal(const struct routing *routing, const char *id, const char *name,
-                      const struct route_table *table)
+static char *refusal_in_table(const struct routing *routing, const char *id, const char *name,
+                              const struct route_table *table)
 {
     if (routing->hosts_shared || tenants_may_use_host(routing, id, name)) {
         return nullptr;
@@ -365,6 +365,43 @@ char *domains_refusal(const struct routing *routing, const char *id, const char 
     return wildcard_refusal(routing, id, name);
 }
 
+static char *refusal_of_new_host(const struct routing *routing, const struct object *next,
+                                 const char *name)
+{
+    static const struct route_table missing;
+    const char *tables[ROUTE_LISTENERS_MAX];
+    size_t count = route_table_names(route_spec(next), tables);
+    char *cause = nullptr;
+    for (size_t i = 0; i < count && cause == nullptr; i++) {
+        const struct route_table *table = table_find(routing, tables[i]);
+        if (table == nullptr && tables[i] != nullptr) {
+            table = &missing;
+        }
+        const struct route *stored = route_entry(routing, next->id, name);
+        while (stored != nullptr && stored->host->table != table) {
+            stored = route_next_table(stored);
+        }
+        if (stored == nullptr) {
+            cause = refusal_in_table(routing, next->id, name, table);
+        }
+    }
+    return cause;
+}
+
+/* A generated host is in the domain that an admin has given to a Shard. */
+char *domains_needed_grant(const struct routing *routing, const struct object *next, char *ret_name)
+{
+    const Skein__RouteSpec *spec = route_spec(next);
+    char *cause = nullptr;
+    for (size_t number = spec->host == nullptr; cause == nullptr && number <= spec->n_aliases;
+         number++) {
+        if (routing_host_of(routing, next, number, ret_name)) {
+            cause = refusal_of_new_host(routing, next, ret_name);
+        }
+    }
+    return cause;
+}
+
 void domains_warnings(const struct routing *routing, const struct object *object,
                       void (*warn)(const struct object *object, char *text))
 {
@@ -380,7 +417,7 @@ void domains_warnings(const struct routing *routing, const struct object *object
         if (!route->admitted || is_generated || route_spec(object)->share_host) {
             continue;
         }
-        char *cause = domains_refusal(routing, route->id, route->host->name, route->host->table);
+        char *cause = refusal_in_table(routing, route->id, route->host->name, route->host->table);
         if (cause != nullptr) {
             warn(object,
                  mem_printf("%s, so the tenants of this namespace get its cookies; an admin "

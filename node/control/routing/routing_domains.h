@@ -10,7 +10,6 @@
 
 struct cert;
 struct host;
-struct route_table;
 struct routing;
 
 /* All zero is empty. The first three are empty until the cluster has a tenant. */
@@ -29,10 +28,10 @@ bool domains_flush(struct routing *routing);
 void domains_deny(struct routing *routing);
 void domains_deinit(struct routing *routing);
 
-/* Returns why a tenant needs a grant to serve `name` in this table, or NULL (mem_free). `id` is
- * that of its Route. The index may or may not have the Route. */
-char *domains_refusal(const struct routing *routing, const char *id, const char *name,
-                      const struct route_table *table);
+/* If a tenant's write of this Route adds a host that needs a grant, returns why (mem_free), and
+ * writes the host to `ret_name`, which has NAME_LONG_MAX_BYTES + 1 bytes. Otherwise NULL. */
+char *domains_needed_grant(const struct routing *routing, const struct object *next,
+                           char *ret_name);
 
 /* Calls warn for each host of a Route that needs a grant; warn owns the text. */
 void domains_warnings(const struct routing *routing, const struct object *object,

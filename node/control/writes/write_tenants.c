@@ -6,9 +6,8 @@
 #include "admin/server/show.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/routing/routing_domains.h"
 #include "node/control/routing/routing_egress.h"
-#include "node/control/routing/routing_hosts.h"
-#include "node/control/routing/routing_int.h"
 #include "proto/validate/validate.h"
 
 #include <stdlib.h>
@@ -22,61 +21,17 @@ static int refuse(const struct admin_change *change, const char *cause, const ch
                    change->kind->name, change->id, cause, len, change->id, grant);
 }
 
-/* ---- hosts ---- */
-
-static bool is_stored_in(const struct routing *routing, const char *id, const char *name,
-                         const struct route_table *table)
-{
-    const struct route *entry = route_entry(routing, id, name);
-    while (entry != nullptr && entry->host->table != table) {
-        entry = route_next_table(entry);
-    }
-    return entry != nullptr;
-}
-
-static int check_host(const struct routing *routing, const struct admin_change *change,
-                      const char *name, struct err_info *err)
-{
-    static const struct route_table missing = {.id = UINT64_MAX};
-    const char *tables[ROUTE_LISTENERS_MAX];
-    size_t count = route_table_names(((const Skein__Route *)change->message)->spec, tables);
-    for (size_t i = 0; i < count; i++) {
-        const struct route_table *table = table_find(routing, tables[i]);
-        if (table == nullptr && tables[i] != nullptr) {
-            table = &missing;
-        }
-        if (is_stored_in(routing, change->id, name, table)) {
-            continue;
-        }
-        char *cause = domains_refusal(routing, change->id, name, table);
-        if (cause != nullptr) {
-            int rc = refuse(change, cause, name, err);
-            mem_free(cause);
-            return rc;
-        }
-    }
-    return RC_OK;
-}
-
-/* A generated host is in the domain that an admin has given to a Shard. */
 static int check_route(const struct routing *routing, const struct admin_change *change,
                        struct err_info *err)
 {
     const struct object next = {
         .kind = change->kind, .id = change->id, .message = unconst(change->message)};
-    const Skein__RouteSpec *spec = route_spec(&next);
-    int rc = RC_OK;
-    for (size_t number = spec->host == nullptr; rc == RC_OK && number <= spec->n_aliases;
-         number++) {
-        char name[NAME_LONG_MAX_BYTES + 1];
-        if (routing_host_of(routing, &next, number, name)) {
-            rc = check_host(routing, change, name, err);
-        }
-    }
+    char name[NAME_LONG_MAX_BYTES + 1];
+    char *cause = domains_needed_grant(routing, &next, name);
+    int rc = cause != nullptr ? refuse(change, cause, name, err) : RC_OK;
+    mem_free(cause);
     return rc;
 }
-
-/* ---- addresses ---- */
 
 /* Other names are checked when they resolve. */
 static bool parse_address(const char *text, struct addr *ret_addr)

@@ -127,8 +127,8 @@ def test_a_renewed_certificate_keeps_its_labels(node, tmp_path):
 
 def test_acme_errors_write_nothing(node):
     team = tenant(node)
-    before = node.api.call("GET", "/v1/export").text
     node.api.grant("team", "127.0.0.1")
+    before = node.api.call("GET", "/v1/export").text
     for words, code, text in [
         (["shop.example.com", "--acme"], 1, "no HTTPS listener"),
         (["*.example.com", "--acme"], 1, "DNS-01"),

@@ -232,7 +232,7 @@ def test_a_token_gets_the_namespace_of_the_context(shared, tmp_path):
     unique = "context"
 
     def run(*words):
-        return skeinctl(*words, env={"SKEIN_CONFIG": str(tmp_path / "config")})
+        return skeinctl(*words, env={"SKEIN_CONTEXT_FILE": str(tmp_path / "contexts.yaml")})
 
     run("context", "set", "prod", "--server", shared[0].url, "-n", unique).check_returncode()
     run("context", "use", "prod").check_returncode()
