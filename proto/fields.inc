@@ -169,7 +169,7 @@ MESSAGE(namespace_spec,
     FIELD(endpoint_policy, ADVANCED, "0.2", "The addresses that endpoints may have.", .rules = "reference/security.md#endpoint-addresses")
     FIELD(cache_bytes, ADVANCED, "0.3", "The quota in the response cache of each node, in bytes, up to 1 TiB. Default: `Settings.cache.namespaceBytes`.", .rules = "reference/cache.md#memory-and-eviction")
     FIELD(quota, ADVANCED, "0.4", "Limits on what the namespace stores; see Quotas (docs/guides/quotas.md). Default: `Settings.namespaceQuota`, field by field.", .rules = "reference/protection.md#quotas")
-    FIELD(grants, ADVANCED, "0.7", "What the namespace's tenants (docs/guides/security.md#grants) may use besides their own: hosts and wildcards, local networks, and endpoints with their port. Default: nothing. Up to 4,096 entries.", .count_max = 4096, .rules = "reference/protection.md#quotas")
+    FIELD(grants, ADVANCED, "0.7", "What the namespace's tenants (docs/guides/security.md#grants) may use besides their own: hosts and wildcards, local networks, and endpoints with their port. Default: nothing. Up to 4,096 entries.", .count_max = 4096, .rules = "reference/security.md#tenants")
 )
 MESSAGE(quota,
     FIELD(objects, ADVANCED, "0.4", "Objects other than Endpoints. Default: 100,000 for namespace tokens, and no limit for other users.", .rules = "reference/protection.md#quotas")
@@ -820,7 +820,7 @@ MESSAGE(backend_spec,
     FIELD(allow_namespaces, ADVANCED, "0.2", "Other namespaces whose routes may use this Backend, or `*` for all. Default: none. Up to 1,024 entries.", .count_max = 1024, .rules = "reference/upstream.md#grants")
     FIELD(ordered_backups, ADVANCED, "0.2", "Uses one backup endpoint at a time: the available one with the highest weight. Default: false.", .rules = "reference/upstream.md#backups")
     FIELD(endpoint_order, ADVANCED, "0.3", "With `balance: First` and without `endpoints`, the addresses of Endpoint objects in order of preference. Responses show it as the order of `endpoints`. Default: the order stays. Up to 512 entries.", .count_max = 512, .rules = "reference/upstream.md#balance-first")
-    FIELD(deny_local_addresses, ADVANCED, "0.3", "Refuses loopback and link-local addresses, also those that a name resolves to. Default: false.", .rules = "guides/security.md#endpoint-addresses")
+    FIELD(deny_local_addresses, ADVANCED, "0.3", "Refuses loopback and link-local addresses, also those that a name resolves to. Default: false.", .rules = "reference/security.md#endpoint-addresses")
     FIELD(prefer_zone, ADVANCED, "0.3", "Prefers endpoints in the zone of the node (its label `zone`), as far as their healthy capacity allows. Default: false.", .rules = "reference/shards.md#zones")
     FIELD(waf_only, ADVANCED, "0.3", "Lets routes use this Backend only as `waf.backend`, so that no tenant can send it checks of its own. Default: false.", .rules = "guides/waf.md#one-waf-for-several-namespaces")
     FIELD(lenient_responses, ADVANCED, "0.5", "Accepts further kinds of malformed responses; see Connections to endpoints (docs/reference/upstream.md). Default: false.", .rules = "reference/upstream.md#untidy-responses")
