@@ -171,7 +171,7 @@ def test_each_source_has_the_forwarded_headers_of_its_router():
     kube = import_kube
     inputs = [[kube.GATEWAY, kube.http_route("web", "a.gw.test", kube.http_rule("a"))],
               [kube.openshift("a", host="openshift"),
-               kube.openshift("b", annotations={"set-forwarded-headers": "never"}, host="annotated")],
+               kube.openshift("b", annotations={"set-forwarded-headers": "Never"}, host="annotated")],
               *([kube.ingress(name, name, ingressClassName=name)] for name in ("nginx", "traefik", "kong"))]
     routes = [spec for objects in inputs for spec in kube.specs(kube.run(objects), "Route")]
     assert {spec["host"]: spec.get("forwarded") for spec in routes if "to" in spec} == {

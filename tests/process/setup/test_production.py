@@ -160,7 +160,7 @@ def test_a_node_that_is_out_of_reach_or_stopped_names_the_next_step(network, tmp
     assert "already set up" in shown and "already set up" not in r1.attempt(init, key).stdout
     assert key.strip() in r1.sh("cat /etc/skein/cluster.key") and r1.sh("ls /var/lib/skein.old")
 
-    assert re.search(r"cannot start until .*\n\d+:confinement:\nThe", r1.sh("dpkg -i skein_*+2.deb"))
+    assert re.search(r"cannot start until .*\n\d+:confinement:\n\d+:  networks:\nThe", r1.sh("dpkg -i skein_*+2.deb"))
 
 
 @pytest.mark.scale
