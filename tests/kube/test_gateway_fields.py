@@ -168,7 +168,8 @@ def test_new_defaults_of_a_crd_close_nothing(site, kind, member):
     site.expect({"/": "p0"})
     controller = site.tier.controller.wait_synced()
     writes = controller.metric("object_writes_total")
-    fields = {"access": {"type": "object", "default": {}, "properties": {"mode": {"type": "string", "default": "Open"}}},
+    mode = {"type": "string", "default": "Open"}
+    fields = {"access": {"type": "object", "default": {}, "properties": {"mode": mode}},
               "level": {"type": "integer", "default": 1}}
     with later_crd(site, kind, member, fields):
         item = write()

@@ -125,7 +125,8 @@ def test_retry_with_one_endpoint(site):
 ], ids=["1.7", "1.6"])
 def test_session_persistence(site, header, permanent, path):
     both = [ref("p0"), ref("p1")]
-    route = serve(site, "session", rule(both, "/a", "/b", sessionPersistence={}),
+    plain = {"cookie": {}} if "cookie" in permanent else {}
+    route = serve(site, "session", rule(both, "/a", "/b", sessionPersistence=plain),
                   rule(both, "/header", sessionPersistence={"type": "Header", **header}),
                   rule(both, "/permanent", sessionPersistence={"absoluteTimeout": "1h", **permanent}))
     first = until(lambda: (answer := site.get("session/a")).status == 200 and answer, "the pods are known").headers

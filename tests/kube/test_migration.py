@@ -51,7 +51,8 @@ def test_a_gateway_keeps_the_forwarded_for_of_settings(site):
     site.route(rule("p0"), hosts=["h.test"])
     site.expect({"h.test/": "p0"})
     edits = {"request": [{"name": "X-Forwarded-For", "value": "via %{client.address}"}]}
-    for spec, wanted in (({"headers": edits}, "via 127.0.0.1"), ({"forwarded": "Append"}, "a, 127.0.0.1"), ({}, "127.0.0.1")):
+    for spec, wanted in (({"headers": edits}, "via 127.0.0.1"), ({"forwarded": "Append"}, "a, 127.0.0.1"),
+                         ({}, "127.0.0.1")):
         site.tier[0].api.write("PUT", "/v1/settings/default", {"spec": spec}, expect=(200, 201))
         until(lambda: site.get("h.test/", **{"X-Forwarded-For": "a"}).json()["headers"]["x-forwarded-for"] == wanted,
               f"the pod sees {wanted}", 60)
@@ -59,7 +60,8 @@ def test_a_gateway_keeps_the_forwarded_for_of_settings(site):
 
 def test_each_kind_keeps_the_forwarded_headers_of_its_own_router(site):
     def seen(host):
-        headers = site.get(f"{host}/", **{"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Host": "forged"}).json()["headers"]
+        sent = {"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Host": "forged"}
+        headers = site.get(f"{host}/", **sent).json()["headers"]
         return "192.0.2.1" in headers["x-forwarded-for"], "forged" in headers["x-forwarded-host"]
 
     site.gateway()
