@@ -523,7 +523,7 @@ static void observe_content(struct ledger *ledger, struct entry *entry, const js
 static bool forget_kept_grants(json_t *object)
 {
     json_t *annotations = value_at(object, "metadata.annotations");
-    if (json_object_del(annotations, "skein.dev/kept-from") != 0) {
+    if (json_object_del(annotations, UPGRADE_ANNOTATION) != 0) {
         return true;
     }
     json_object_del(value_at(object, "spec"), "grants");

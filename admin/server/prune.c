@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
+#include "proto/kept_trust.h"
 #include "proto/selector.h"
 #include "proto/validate/validate.h"
 
@@ -79,7 +80,10 @@ static int check_labels(struct write *write, struct problem *problem, struct err
         const struct object *object =
             view_find(&write->call->admin->view, request->kind, request->id);
         const Skein__Metadata *stored = object != NULL ? object->message->metadata : NULL;
-        if (stored != NULL && !selector_matches(selector, stored->labels, stored->n_labels)) {
+        /* A Namespace that only an upgrade has made has no owner yet, and keeps its grants. */
+        bool is_unowned =
+            stored == NULL || (stored->n_labels == 0 && kept_trust_is_in(object->message));
+        if (!is_unowned && !selector_matches(selector, stored->labels, stored->n_labels)) {
             problem_add(problem, request->label, plan_request_members(request),
                         "ifLabels: the object exists, and its labels do not match");
         }

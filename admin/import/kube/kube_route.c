@@ -101,7 +101,7 @@ void kube_model_set_forwarded(struct kube *kube, const json_t *settings, bool ha
 {
     const json_t *spec = value_at(settings, "spec");
     bool is_kept = text_at_is(spec, "forwarded", "Append") &&
-                   kube_annotation_of(settings, "skein.dev/kept-from") != NULL;
+                   kube_annotation_of(settings, UPGRADE_ANNOTATION) != NULL;
     bool has_field =
         value_at(spec, "forwarded") != NULL || value_at(spec, "trustedProxies") != NULL;
     /* The nodes write Append some time after the last old one has left. */
