@@ -39,7 +39,8 @@ def start(folder: str, under_callgrind: bool) -> Iterator[Any]:
     router = Skein(Plan(folder, [(load.host(number), [origin.address]) for number in range(HOSTS)]))
     if under_callgrind:
         script = Path(folder) / "callgrind"
-        script.write_text(f'#!/bin/sh\nexec valgrind -q --tool=callgrind --callgrind-out-file={folder}/counts '
+        script.write_text(f'#!/bin/sh\nexport SKEIN_CONFINEMENT_WRITE_PATHS={folder}\n'
+                          f'exec valgrind -q --tool=callgrind --callgrind-out-file={folder}/counts '
                           f'{router.node.program} "$@"\n')
         script.chmod(0o755)
         router.node.program = str(script)

@@ -107,6 +107,13 @@ def test_two_named_releases_share_no_object():
     assert find(rival, "VirtualAddress").keys() == find(release, "VirtualAddress").keys() != set()
 
 
+@pytest.mark.parametrize("values, wanted", [((), None), (["node.landlock=true"], "true"),
+                                            (["node.landlock=false"], "false")])
+def test_the_node_decides_on_landlock_unless_the_values_do(values, wanted):
+    variables = container(find(render(*values), "StatefulSet")["skein"])["env"]
+    assert {item["name"]: item.get("value") for item in variables}.get("SKEIN_CONFINEMENT_LANDLOCK") == wanted
+
+
 def test_the_label_has_the_id_of_the_lease():
     def label(*values, **options):
         return find(render(*values, **options), "IngressClass")["skein"]["metadata"]["labels"].get(OWNER)
@@ -213,7 +220,7 @@ def test_an_installation_gets_a_name_and_keeps_its_classes(kube, make_ns, instal
         return install("skein", system, *values, flags=["--reuse-values"], fails=fails)
 
     install("skein", system, f"ingressClass.name={system},gatewayClass.name={system},image.tag={releases.LATEST}",
-            "controller.args={--router-name=old}", chart=old_chart)
+            "controller.args={--router-name=old}", "node.landlock=true", chart=old_chart)
     before, args = stored(), container(kube.get("Deployment", "skein-controller", system))["args"]
     upgrade()
     assert container(kube.get("Deployment", "skein-controller", system))["args"] == args

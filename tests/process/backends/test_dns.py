@@ -1,6 +1,7 @@
 """Endpoint names against dnsmasq, in private network and mount namespaces."""
 
 import socket
+import shutil
 import subprocess
 
 import pytest
@@ -68,7 +69,7 @@ def test_system_search_list_hosts_file_and_their_changes(lab):
 
 @pytest.mark.parametrize("modules, winner", [("files fixed dns", 63), ("files dns fixed", 2), ("fixed", 63)])
 def test_system_nss_modules_keep_their_order(lab, modules, winner):
-    (lab.folder / "libnss_fixed.so.2").symlink_to(f"{BIN}/unit/nss_fixed.so")
+    shutil.copy(f"{BIN}/unit/nss_fixed.so", lab.folder / "libnss_fixed.so.2")
     lab.serve(host("nss-both.test", "127.0.0.2"))
     lab.start(modules)
     lab.apply("nss-only.test:80", "nss-both.test:80")
