@@ -11,6 +11,8 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
+#include "node/control/oidc/sign_out_rows.h"
+#include "node/control/routing/routing.h"
 #include "node/proxy/api/proxy_bans.h"
 
 #include <errno.h>
@@ -74,6 +76,11 @@ void blocked_handoff_write(struct blocked_handoff *blocked, const struct proxy *
         log_warn("cannot pass bans to old processes; retrying", "reason=\"%s\"", strerror(errno));
     }
     mem_free(snapshot);
+}
+
+uint64_t blocked_handoff_withdrawals(const struct control *control)
+{
+    return routing_withdrawals(control->routing) + sign_out_rows_changes(control);
 }
 
 void blocked_handoff_outdate(struct blocked_handoff *blocked, uint64_t withdrawals)

@@ -426,7 +426,8 @@ static void on_second(uv_timer_t *timer)
     }
     if (!is_retired && node->control.phase != NODE_JOINING) { /* before short bans expire */
         blocked_handoff_write(&node->upgrade.blocked, node->control.proxy);
-        blocked_handoff_outdate(&node->upgrade.blocked, routing_withdrawals(node->control.routing));
+        blocked_handoff_outdate(&node->upgrade.blocked,
+                                blocked_handoff_withdrawals(&node->control));
     }
     modules_tick(&node->control, is_retired);
     if (node->control.proxy != NULL) {

@@ -171,7 +171,7 @@ json_t *old_load_read(struct control *control, const char *backend)
     }
     /* A process locks its endpoints before it unlocks its routes, so the routes are tested first.
      */
-    blocked_handoff_outdate(blocked, routing_withdrawals(control->routing));
+    blocked_handoff_outdate(blocked, blocked_handoff_withdrawals(control));
     bool is_unsettled = find_lock(fd, BYTE_OVERFLOW, BYTE_ROUTES + lseek(fd, 0, SEEK_CUR)) >= 0;
     struct lock_matching *matching = mem_new(sizeof(*matching));
     matching->backend = backend;

@@ -144,7 +144,7 @@ void takeover_commit(struct node *node)
         (void)store_writer_pause(node->control.writer, false);
         return;
     }
-    node->upgrade.blocked.withdrawals = routing_withdrawals(node->control.routing);
+    node->upgrade.blocked.withdrawals = blocked_handoff_withdrawals(&node->control);
     /* A parent that gives up kills this process first, so an error means that it has died. */
     if (takeover_step(node, HANDOFF_SERVING, &err) != RC_OK) {
         if (node->takeover.channel.is_external) {

@@ -448,7 +448,7 @@ static void commit(struct node *node)
     upgrade->deadline_ms = retirement_deadline(node);
     (void)uv_timer_stop(&node->drain_tick); /* cannot fail */
     node->control.phase = NODE_DRAINING;
-    blocked_handoff_outdate(&upgrade->blocked, routing_withdrawals(node->control.routing));
+    blocked_handoff_outdate(&upgrade->blocked, blocked_handoff_withdrawals(&node->control));
     blocked_handoff_retire(&upgrade->blocked);
     old_load_report(&upgrade->blocked, node->control.proxy);
     keep_idle_connections(node);

@@ -27,6 +27,7 @@
 
 #include <uv.h>
 
+struct control;
 struct node;
 
 enum upgrade_stage {
@@ -44,7 +45,7 @@ struct blocked_handoff {
     int fd;               /* -1: this node has not been upgraded */
     uint64_t version;     /* of the networks that the current process wrote last */
     uint64_t digest;      /* of the snapshot that an old process read last */
-    uint64_t withdrawals; /* routing_withdrawals, as the current process reported it last */
+    uint64_t withdrawals; /* as the current process reported them last */
     off_t position;       /* of the file when this process retired */
     uint64_t outdated_ms; /* when an old process found its routes outdated; 0: they are not */
     uint64_t report_due_ms;
@@ -166,7 +167,9 @@ void blocked_handoff_receive(struct blocked_handoff *blocked, struct handoff_mes
 /* The current process calls this regularly, and blocked_handoff_retire at its commit. */
 void blocked_handoff_write(struct blocked_handoff *blocked, const struct proxy *proxy);
 void blocked_handoff_retire(struct blocked_handoff *blocked);
-/* Tells the old processes if routing_withdrawals has changed since the last call. */
+/* Counts the changes after which an old process would admit what the current one refuses. */
+uint64_t blocked_handoff_withdrawals(const struct control *control);
+/* Tells the old processes if that count has changed since the last call. */
 void blocked_handoff_outdate(struct blocked_handoff *blocked, uint64_t withdrawals);
 bool blocked_handoff_is_outdated(const struct blocked_handoff *blocked);
 /* An old process calls this regularly. */

@@ -4,9 +4,8 @@
  */
 #include "node/auth/sign_outs.h"
 
-#include "node/base/byte_order.h"
+#include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "node/tls/crypto.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -16,9 +15,7 @@ enum group { SAME_USER, SAME_CLIENT, SAME_TENANT };
 
 static uint64_t hash_bytes(const char *bytes, size_t len)
 {
-    uint8_t digest[SHA256_BYTES];
-    crypto_sha256(bytes, len, digest);
-    return get_be64(digest) | 1;
+    return hash_sip64(0, 0, bytes, len) | 1;
 }
 
 uint64_t sign_out_hash(const char *text)

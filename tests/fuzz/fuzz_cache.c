@@ -172,8 +172,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct cache_text input = {(const char *)data, size};
     struct cache_query *query = parse(&input, true, &request) ? read_request(&request) : NULL;
     if (query != NULL && parse(&input, false, &response)) {
-        config.options = size % 2 == 0 ? (struct cache_options){-1, -1, -1, -1, NULL, 0}
-                                       : (struct cache_options){5000, 60000, 1000, 1000, NULL, 0};
+        config.options = size % 2 == 0
+                             ? (struct cache_options){-1, -1, -1, -1, NULL, 0, false}
+                             : (struct cache_options){5000, 60000, 1000, 1000, NULL, 0, true};
         struct cache_entry *entry = store(query, &response, NULL);
         if (entry != NULL && parse(&input, false, &validation)) {
             cache_entry_unref(store(query, &validation, entry));

@@ -68,6 +68,7 @@ struct sign_out_rows {
     struct sign_out_row *pending;
     struct sign_out_waiter *waiters; /* oldest first */
     uint64_t sweep_ms;
+    uint64_t changes;
 };
 
 /* ---- values ---- */
@@ -150,6 +151,7 @@ static struct sign_out_row *open_row(struct sign_out_rows *rows, char *id)
         DL_APPEND(rows->buckets[row->bucket], row);
     }
     rows->is_changed[row->bucket] = rows->must_publish = true;
+    rows->changes++;
     return row;
 }
 
@@ -202,6 +204,11 @@ static void publish(struct sign_out_rows *rows)
         }
     }
     rows->must_publish = false;
+}
+
+uint64_t sign_out_rows_changes(const struct control *control)
+{
+    return control->oidc != NULL ? control->oidc->sign_outs->changes : 0;
 }
 
 bool sign_out_rows_have_token(void *ctx, const char *issuer, const char *subject, const char *token)

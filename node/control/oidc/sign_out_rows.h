@@ -25,6 +25,9 @@ void sign_out_rows_stop(struct sign_out_rows *rows);
 /* No worker may run. */
 void sign_out_rows_free(struct sign_out_rows *rows);
 
+/* Counts the changes of rows. `control` may have no oidc module yet. */
+uint64_t sign_out_rows_changes(const struct control *control);
+
 /* Returns an empty list if the value is malformed. */
 struct sign_out_list sign_out_row_decode(const uint8_t *value, size_t len, uint64_t tenant);
 

@@ -485,7 +485,7 @@ static enum reason on_signed_out(struct filter *filter, const struct oidc_record
     return REASON_FIXED_RESPONSE;
 }
 
-static enum reason revoke_tokens(struct filter *filter, const struct oidc_record *result UNUSED)
+static enum reason revoke_tokens(struct filter *filter)
 {
     const struct oidc_state *state = filter_state(filter, NULL);
     const struct oidc_record *session = state->cookies.session;
@@ -494,6 +494,19 @@ static enum reason revoke_tokens(struct filter *filter, const struct oidc_record
         .texts[OIDC_REQUEST_GRANT] =
             session != NULL ? session->texts[OIDC_SESSION_REFRESH_TOKEN] : ""};
     return oidc_call(filter, request, on_signed_out);
+}
+
+static enum reason on_recorded(struct filter *filter, const struct oidc_record *result)
+{
+    if (result->numbers[OIDC_RESULT_OUTCOME] == OIDC_OK || !filter->exchange->worker->draining) {
+        return revoke_tokens(filter);
+    }
+    /* The old process of an upgrade writes no rows. It closes the connection, so the browser
+     * repeats the request, with its cookies, to the new one. */
+    struct oidc_state *state = filter_state(filter, NULL);
+    char storage[OIDC_PATH_MAX + 1];
+    buf_reset(&state->set_cookies);
+    return redirect_home(filter, oidc_logout_path(filter->exchange->rule, storage));
 }
 
 /* The cookies are deleted even if the disk or the provider does not respond. */
@@ -508,7 +521,7 @@ enum reason oidc_sign_out(struct filter *filter)
     (void)oidc_scope_of(filter, &scope);
     oidc_cookies_put_sign_ins(&scope, 0, &state->set_cookies);
     if (session == NULL) {
-        return revoke_tokens(filter, NULL);
+        return revoke_tokens(filter);
     }
     uint64_t start_ms = session->numbers[OIDC_SESSION_START_MS];
     oidc_cookies_put_ended(&scope, start_ms, oidc_session_lifetime_ms(filter->exchange) / 1000,
@@ -517,7 +530,7 @@ enum reason oidc_sign_out(struct filter *filter)
                                                     [OIDC_END_USER] = state->session_key.user},
                                         .texts[OIDC_REQUEST_GRANT] =
                                             session->texts[OIDC_SESSION_ID_TOKEN]};
-    return oidc_call(filter, request, revoke_tokens);
+    return oidc_call(filter, request, on_recorded);
 }
 
 void oidc_offer_sign_out(const struct filter *filter, const char *why)

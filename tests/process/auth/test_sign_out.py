@@ -1,5 +1,6 @@
 """A sign-out ends every copy of the session on every node, for routes and for the admin API."""
 
+import contextlib
 import http.client
 import socket
 
@@ -10,6 +11,7 @@ from support import releases
 from support.api import backend, route
 from support.cluster import SKEIND
 from support.oidc import Visitor, query_of
+from support.upgrade import Generations
 from support.wait import until
 
 ENTRIES = "skein_auth_oidc_sign_outs"
@@ -48,8 +50,12 @@ def await_ended(cookies, host, nodes, path="/"):
         until(lambda node=node: status_of(cookies, host, node, path) == 401, f"{node.name} refuses the session")
 
 
-def open_response(host, cookies, path, **headers):
-    connection = http.client.HTTPConnection("127.0.0.1", host.port, timeout=30)
+def connect(host):
+    return http.client.HTTPConnection("127.0.0.1", host.port, timeout=30)
+
+
+def open_response(host, cookies, path, connection=None, **headers):
+    connection = connection or connect(host)
     cookie = "; ".join(f"{name}={value}" for name, value in cookies.items())
     connection.request("GET", path, headers={"Host": host.host, "Cookie": cookie, **headers})
     return connection.getresponse()
@@ -107,6 +113,24 @@ def test_a_sign_out_closes_the_websockets_of_its_session(site, protect):
         with socket.fromfd(kept.fileno(), socket.AF_INET, socket.SOCK_STREAM) as tunnel:
             tunnel.sendall(b"GET /inside HTTP/1.1\r\nHost: a\r\n\r\n")
         assert kept.fp.readline().startswith(b"HTTP/1.1 200")
+
+
+def test_the_old_process_of_an_upgrade_passes_a_sign_out_on(make_cluster, protect):
+    node = make_cluster(1).start()[0]
+    host = protect([node, node])
+    host.serve()
+    ann, leaving, idle = signed_in(host), connect(host), connect(host)
+    copy = dict(ann.cookies)
+    for connection in (leaving, idle):
+        assert open_response(host, copy, "/", connection).read() == b"ok"
+    with contextlib.closing(Generations(node.data)) as processes:
+        processes.upgrade()
+        until(lambda: "upgraded; finishing open connections" in node.log(), "the old process has retired")
+        response = open_response(host, copy, "/oauth2/logout", leaving)
+        assert response.headers["Location"].endswith("/oauth2/logout")
+        assert response.will_close and "Set-Cookie" not in response.headers
+        assert ann.get("/oauth2/logout").status == 200
+        assert idle.sock.recv(1) == b"" and status_of(copy, host, node) == 401
 
 
 def test_one_account_cannot_fill_the_record(site, protect):

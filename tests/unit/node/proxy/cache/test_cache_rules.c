@@ -12,7 +12,7 @@
 #define ETAG       HTTP_FIELD("ETag", "\"1\"")
 #define MODIFIED   HTTP_FIELD("Last-Modified", AN_HOUR_AGO)
 
-static const struct cache_options no_options = {-1, -1, -1, -1, NULL, 0};
+static const struct cache_options no_options = {-1, -1, -1, -1, NULL, 0, false};
 static const struct cache_request_facts anonymous = {0};
 static const struct cache_clock now = {.wall_s = NOW_S};
 
