@@ -296,20 +296,24 @@ static void on_written(void *arg, int rc, uint64_t revision UNUSED, const char *
             at->is_writing = false;
         }
     }
+    struct sign_out_row *waiting = NULL;
+    struct sign_out_row *again = NULL;
     for (struct sign_out_row *row = rows->pending, *next = NULL; row != NULL; row = next) {
         next = row->next_pending;
         if (!row->is_writing) {
+            DL_APPEND2(waiting, row, prev_pending, next_pending);
             continue;
         }
         row->is_writing = false;
         row->is_unsaved |= rc != RC_OK;
         row->next_write_ms =
             time_mono_ms() + (rc == RC_OK ? row->list.count * GAP_PER_ENTRY_MS : RETRY_MS);
-        DL_DELETE2(rows->pending, row, prev_pending, next_pending);
-        if (row->is_unsaved) { /* behind the rows that have waited */
-            DL_APPEND2(rows->pending, row, prev_pending, next_pending);
+        if (row->is_unsaved) {
+            DL_APPEND2(again, row, prev_pending, next_pending);
         }
     }
+    DL_CONCAT2(waiting, again, prev_pending, next_pending);
+    rows->pending = waiting;
     if (rc != RC_CLOSED && rows->pending != NULL) {
         control_wake(rows->control, 0);
     }

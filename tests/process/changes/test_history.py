@@ -76,7 +76,8 @@ def test_a_private_key_returns_after_a_key_rotation_and_a_restart(make_site):
 
 
 def test_route_secrets_are_hidden_and_restored(node):
-    versions = [route("jwt", "jwt.test", "web", auth={"jwt": {"secret": letter * 40, "audiences": ["app"]}}) for letter in "ab"]
+    versions = [route("jwt", "jwt.test", "web", auth={"jwt": {"secret": letter * 40, "audiences": ["app"]}})
+                for letter in "ab"]
     for version in (route("jwt", "jwt.test", "web"), *versions):
         node.api.apply(version)
     items = history(node, "routes", "jwt")

@@ -188,8 +188,8 @@ def test_a_stored_placeholder_serves_and_is_reported(make_cluster):
 
 def with_secret(text):
     settings = thing("Settings", "default", tracing={"url": "http://127.0.0.1:1", "headers": f"a={text}"})
-    return [site("d1", {"jwt": {"secret": text, "audiences": ["a"]}}), site("d2", api_key(text)), site("d3", oidc(text)),
-            site("d4", {"basic": {"users": f"a:{{PLAIN}}{text}"}}), settings]
+    return [site("d1", {"jwt": {"secret": text, "audiences": ["a"]}}), site("d2", api_key(text)),
+            site("d3", oidc(text)), site("d4", {"basic": {"users": f"a:{{PLAIN}}{text}"}}), settings]
 
 
 def test_the_diff_of_a_viewer_is_the_same_for_a_right_and_a_wrong_secret(node):

@@ -347,7 +347,7 @@ def test_captures_and_switches_of_objects(make_cluster, make_origin, tmp_path):
     loud, plain = sorted(lines_of(log, 2), key=lambda line: line["route"])  # of two workers
     assert loud["route"] == "default/loud" and plain["route"] == "default/plain"
     assert loud["requestHeaders"] == {
-        "x-all": "all", "x-one": "one-i", "authorization": "Basic secret"
+        "x-all": "all", "x-one": "one-i", "authorization": "***"
     }
     assert "content-type" in loud["responseHeaders"]
     assert loud["cookies"] == plain["cookies"] == {"sid": "abcd"}

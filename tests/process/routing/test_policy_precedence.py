@@ -150,7 +150,8 @@ def test_each_entry_that_selects_nothing_is_named(space, tmp_path):
 @pytest.mark.parametrize("inherited, own", [
     (users("ann"), USER_HEADER), (users("ann"), {"rateLimits": [{"requests": 5, "key": "User"}]}),
     ({"auth": {"forward": {"backend": "web"}}}, {"rewrite": {"host": "%{auth.header.x-site}"}}),
-    ({"auth": {"jwt": {"secret": "9f2b" * 9}}}, {"rateLimits": [{"requests": 5, "key": "Claim", "claim": "org"}]}),
+    ({"auth": {"jwt": {"secret": "9f2b" * 9, "audiences": ["app"]}}},
+     {"rateLimits": [{"requests": 5, "key": "Claim", "claim": "org"}]}),
     (EDGE, {"hsts": {"maxAge": "1d"}}), (EDGE, {"tls": {"http2": False}}),
     ({"tls": {"termination": "Edge", "clientAuth": MTLS}}, {"tls": {"clientAuth": {"subjects": ["CN=a"]}}}),
     ({"tls": {"termination": "Edge", "insecure": "Redirect"}}, {"tls": {"redirectStatus": 308}}),
