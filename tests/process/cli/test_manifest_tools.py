@@ -170,7 +170,7 @@ def test_the_schema_agrees_with_the_node(schema, monkeypatch):
             {"kind": "Settings", "metadata": {"name": "default"},
              "spec": {"tracing": {"url": "http://a.test", "percent": 0.1}}},
             [route({})], {"kind": "List", "items": [route({})]}]
-    good += [route({"auth": {"jwt": {"secret": {"fromEnv": "SECRET"}}}})]
+    good += [route({"auth": {"jwt": {"secret": {"fromEnv": "SECRET"}, "audiences": ["a"]}}})]
     bad = [route({"host": {"fromEnv": "SECRET"}}), route({"auth": {"jwt": {"secret": {"fromEnv": "A", "x": 1}}}}),
            route({"timeout": {}}), route({"pathType": "Prefx"}), route({"timeouts": {"server": 30}}),
            route({"timeouts": {"server": "30"}}), route({"to": [{"backend": "b", "weight": "10%"}]}),

@@ -89,7 +89,7 @@ def check_backup_and_export(make_cluster, folder, key, site, expected):
     for node in (restored, empty):
         node.https_port = free_port()
         start(node, SKEIND)
-    empty.ctl("apply", "-f", str(folder / "export.yaml")).check_returncode()
+    empty.ctl("apply", "-f", str(folder / "export.yaml"), "--accept", "ineffective").check_returncode()
     assert objects_of(restored) == expected["backup"]
     assert objects_of(empty, (), UNEXPORTED) == expected["export"]
     for node, checks in ((restored, site.uploads + site.checks), (empty, site.uploads)):

@@ -122,7 +122,11 @@ def test_database(make_cluster, make_origin, old, source):
 @pytest.mark.parametrize("form, options", [("yaml", []), ("json", []), ("yaml", ["--in-parts"])])
 def test_export(make_cluster, make_origin, old, form, options):
     node = make_cluster(1)[0].start(extra=["--listen.https", f"127.0.0.1:{free_port()}"]).wait_ready()
-    result = node.ctl("apply", "-f", str(old / f"export.{form}"), *options)
+    command = ("apply", "-f", str(old / f"export.{form}"), *options)
+    result = node.ctl(*command)
+    if result.returncode != 0:
+        assert "auth.jwt.audiences is missing" in result.stderr and "--accept ineffective" in result.stderr
+        result = node.ctl(*command, "--accept", "ineffective")
     assert result.returncode == 0, result.stderr
     assert "Certificate shop/secure skipped" in result.stdout
     assert "warning: Certificate shop/secure: an export has no private keys" in result.stderr
