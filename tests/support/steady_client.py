@@ -46,5 +46,6 @@ class SteadyClient:
             start(node, self.cluster.others(node))
             self.cluster.wait_ready()
             self.wait_for_more()
-        until(lambda: self.node.api.list("settings")[0]["spec"]["forwarded"] == "Append", "the upgrade is recorded", 30)
+        until(lambda: any(item["spec"].get("forwarded") == "Append" for item in self.node.api.list("settings")),
+              "the upgrade is recorded", 30)
         self.wait_for_more()

@@ -13,7 +13,7 @@ _NUMBERS = itertools.count(1)
 
 
 class Fleet:
-    def __init__(self, nodes, folder, stack):
+    def __init__(self, nodes, folder, stack, grants=("127.0.0.0/8", "::1")):
         self.nodes, self.folder, self.stack = list(nodes), folder, stack
         self.node = self.nodes[0]
         self.namespace = f"team{next(_NUMBERS)}"
@@ -22,6 +22,8 @@ class Fleet:
         assert made.returncode == 0, made.stderr
         self.token = made.stdout.strip()
         self.agents = []
+        if grants:
+            self.node.api.grant(self.namespace, *grants)
 
     def machine(self, *options, engine=None, address=("--machine-address", "127.0.0.1")):
         """Returns the engine, once its agent has listed it. Each agent begins with another node."""
@@ -62,7 +64,7 @@ class Fleet:
 @pytest.fixture
 def make_fleet(tmp_path, make_cluster):
     with contextlib.ExitStack() as stack:
-        yield lambda nodes: Fleet(nodes, tmp_path, stack)
+        yield lambda nodes, **options: Fleet(nodes, tmp_path, stack, **options)
 
 
 @pytest.fixture

@@ -40,6 +40,20 @@ def test_a_container_gets_no_forwarded_header_of_a_stranger(fleet):
     assert "forged" not in echo and "x-forwarded-for: 127.0.0.1\n" in echo, echo
 
 
+def test_a_missing_grant_closes_only_its_container_and_names_the_command(make_fleet, shared):
+    fleet = make_fleet(shared, grants=())
+    fleet.stack.callback(fleet.delete_objects)
+    granted, other = fleet.origin("web"), fleet.origin("other")
+    fleet.node.api.grant(fleet.namespace, f"127.0.0.1:{granted.port}")
+    engine = fleet.machine()
+    engine.run("other-1", traefik("other", f"Host(`other.{fleet.host}`)"), other.port)
+    engine.run("web-1", traefik("web", f"Host(`{fleet.host}`)"), granted.port)
+    assert fleet.await_status(200).text == "web\n"
+    closed(fleet, "other-1", f"skeinctl grant {fleet.namespace} '127.0.0.1'")
+    assert fleet.node.ctl("grant", fleet.namespace, "127.0.0.1").returncode == 0
+    assert fleet.await_status(200, host=f"other.{fleet.host}").text == "other\n"
+
+
 def test_rules_priorities_and_paths(fleet):
     engine, web, api = fleet.machine(), fleet.origin("web"), fleet.origin("api", echoes=True)
     engine.run("web-1", traefik("web", f"Host(`{fleet.host}`) || Host(`www.{fleet.host}`)"), web.port)

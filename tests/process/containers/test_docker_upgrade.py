@@ -18,7 +18,7 @@ def test_an_upgrade_under_traffic_keeps_the_containers_and_admits_the_next(make_
     cluster = make_cluster(2, workers=1)
     for node in cluster:
         node.program = releases.skeind_of(releases.LATEST)
-    fleet = make_fleet(cluster.start())
+    fleet = make_fleet(cluster.start(), grants=())
     monkeypatch.setattr(docker_agent, "SKEINCTL", releases.program_of(releases.LATEST, "skeinctl"))
     engine = fleet.machine()
     engine.run("web-1", traefik("web", f"Host(`{fleet.host}`)"), fleet.origin("web", echoes=True).port)
