@@ -67,7 +67,7 @@ def test_the_example_of_the_guide(site, pods, tmp_path):
     example = re.findall(r"```yaml\n(.*?)```", guide, re.S)[0]
     with (contextlib.closing(MockProvider(host=pods[0].ip)) as provider, contextlib.closing(Echo(pods[0].ip)) as origin,
           SkeinWaf(tmp_path, host=pods[0].ip) as waf):
-        provider.claims["aud"] = "shop"
+        provider.claims |= {"aud": "shop", "email": "ann@example.com", "email_verified": True}
         origin.answers["/item"] = bytes(ok(b"item", "Cache-Control: public, max-age=3600"))
         site.apply(*behind_service(site.ns, "shop", origin.address), *behind_service(site.other, "waf", waf.address))
         example = example.replace("https://sso.example.com", provider.issuer).replace("FROM-THE-PROVIDER", "k3Xq9v")
