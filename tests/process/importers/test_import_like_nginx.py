@@ -103,12 +103,15 @@ class Peers:
 
     def compare(self, host, path="/200", client="127.0.0.1", headers=None, body=None):
         """Sends a request to both, and returns what the client and each server saw if that is the same."""
+        # Unlike nginx, a node also removes this header on the application's hosts without forward authentication.
+        forged = {"X-User": "root"} if host == "forward" or "-url-" in host else {}
+
         def ask(port):
             for server in (self.web, self.pages, self.auth):
                 server.requests.clear()
             with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, 60, (client, 0))) as connection:
                 connection.request("POST" if body else "GET", path, body, {
-                    "Host": host, "Accept": "text/x-page", "X-Request-ID": "id", "X-User": "root", **(headers or {})})
+                    "Host": host, "Accept": "text/x-page", "X-Request-ID": "id", **forged, **(headers or {})})
                 got = connection.getresponse()
                 text = got.read()
             return {
