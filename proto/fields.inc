@@ -453,11 +453,11 @@ MESSAGE(cache,
 )
 MESSAGE(cache_key,
     FIELD(headers, ADVANCED, "0.3", "Request headers whose values are part of the key. Default: none. Up to 32 entries.", .count_max = 32, .rules = "reference/cache.md#the-key")
-    FIELD(cookies, ADVANCED, "0.3", "Cookies whose values are part of the key. Default: a response to a request with cookies is stored only if it says that it is shared. Up to 32 entries.", .count_max = 32, .rules = "reference/cache.md#the-key")
+    FIELD(cookies, ADVANCED, "0.3", "Cookies whose values are part of the key. Default: a request with cookies shares only responses with `public`, `s-maxage` or `immutable`. Up to 32 entries.", .count_max = 32, .rules = "reference/cache.md#the-key")
     FIELD(query, ADVANCED, "0.3", "The only query parameters that count. The node removes all others from GET and HEAD requests. Default: all count. Up to 32 entries.", .count_max = 32, .rules = "reference/cache.md#the-key")
     FIELD(ignore_query, ADVANCED, "0.3", "Query parameters that the node removes from GET and HEAD requests. Not together with `query`. Default: none. Up to 32 entries.", .count_max = 32, .rules = "reference/cache.md#the-key")
     FIELD(ignore_cookies, ADVANCED, "0.3", "Cookies that the node removes from GET and HEAD requests, unless `cookies` has them. Default: none. Up to 32 entries.", .count_max = 32, .rules = "reference/cache.md#the-key")
-    FIELD(ignore_headers, ADVANCED, "0.3", "Headers that the route or its authentication sets and on which no response depends. Default: none. Up to 32 entries.", .count_max = 32, .rules = "reference/cache.md#the-key")
+    FIELD(ignore_headers, ADVANCED, "0.3", "Headers on which no response depends: `Cookie`, or those that the route or its authentication sets. Default: none. Up to 32 entries.", .count_max = 32, .rules = "reference/cache.md#the-key")
 )
 MESSAGE(settings_cache,
     FIELD(size_bytes, ADVANCED, "0.3", "The size of the cache, in bytes, up to 1 TiB. With 0 nothing is stored. Default: 256 MiB.", .rules = "reference/cache.md#memory-and-eviction")

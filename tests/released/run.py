@@ -27,6 +27,7 @@ CURRENT = "not latest_release and not old_release"
 # The rows that must remain in pages that the current tests compare with the binaries.
 INTERFACES = {"reference/settings.md": r"^\| `(\w+\.[\w.]+)` \|(?:.*(Default: `.*?`))?",
               "reference/metrics.md": r"^\| `\w+` \|.*?\|.*?\|", "reference/logs.md": r"^\| `\w+` \| \d+ \|"}
+CHANGED = {("confinement.landlock", "Default: `false`")}  # each has a step in the changelog
 
 
 def check_out():
@@ -43,7 +44,7 @@ def check_interfaces(tree):
     for page, pattern in INTERFACES.items():
         paths = Path(tree, "docs", page), Path(TOP, "docs", page)
         old, new = (set(re.findall(pattern, path.read_text(), re.M)) for path in paths)
-        assert old and old <= new, f"{page} has lost or changed {old - new}"
+        assert old and old - new <= CHANGED, f"{page} has lost or changed {old - new}"
 
 
 def main():

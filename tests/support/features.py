@@ -42,7 +42,7 @@ _LIMIT = {"requests": 1000000, "scope": "Node"}
 
 # FeatureSite adds what depends on a port, and the Backend of `target`.
 ROUTE = {
-    "route_proxies": {"forwarded": "Trusted", "clientAddress": {"trustedProxies": ["127.0.0.0/8"]}},
+    ":proxies": {"forwarded": "Trusted", "clientAddress": {"trustedProxies": ["127.0.0.0/8"]}},
     "untraced": {"tracing": False},
     "access_log": {"captures": {"request": [{"name": name, "maxLength": 1000}
                                             for name in ("Authorization", "Cookie", "X-API-Key")]}},

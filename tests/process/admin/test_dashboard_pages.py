@@ -269,7 +269,7 @@ def test_the_chain_has_the_order_of_the_filter_table(cluster, page):
         assert all(f"[FILTER_{phase}]" in hooks[step] for step in steps), phase
     drawn_elsewhere = {"settings_always_headers", "always_headers", "error_backend", "fallback_headers", "body_limit",
                        "cache_settings", "oidc_cookies", "purge_method", "settings_header_conditions",
-                       "header_conditions", "route_proxies"}
+                       "header_conditions"}
     assert {step for _, steps in phases for step in steps} == set(rows) - drawn_elsewhere
 
 

@@ -221,6 +221,7 @@ AddressList/clients:
 Namespace/default:
 - description: changed
   cacheBytes: 1000000
+  grants: [127.0.0.0/8, "10.1.0.5:8080", "*.site.test"]
   endpointPolicy: &addresses {allow: [127.0.0.0/8], deny: [192.0.2.0/24], clusterListeners: Deny, sockets: [/run/app]}
   quota: &quota {objects: 1000, endpoints: 1000, hosts: 1000, ports: 1000, storedBytes: 100000000, patternBytes: 100000000}
 

@@ -1827,7 +1827,7 @@ spec:
                             maxItems: 32
                           cookies:
                             type: "array"
-                            description: "Cookies whose values are part of the key. Default: a response to a request with cookies is stored only if it says that it is shared. Up to 32 entries."
+                            description: "Cookies whose values are part of the key. Default: a request with cookies shares only responses with `public`, `s-maxage` or `immutable`. Up to 32 entries."
                             items: {"type": "string"}
                             maxItems: 32
                           query:
@@ -1847,7 +1847,7 @@ spec:
                             maxItems: 32
                           ignoreHeaders:
                             type: "array"
-                            description: "Headers that the route or its authentication sets and on which no response depends. Default: none. Up to 32 entries."
+                            description: "Headers on which no response depends: `Cookie`, or those that the route or its authentication sets. Default: none. Up to 32 entries."
                             items: {"type": "string"}
                             maxItems: 32
                       staleWhileRevalidate:
