@@ -77,7 +77,7 @@ static const uint64_t head_only_trailers =
 static bool names_client_or_route(const char *name, size_t len)
 {
     static const char id[] = "x-request-id";
-    return header_alias_is_claim(name, len) ||
+    return header_alias_claim(name, len) != HEADER_CLAIM_NONE ||
            (len >= strlen(id) && header_alias_matches(name, id, strlen(id)));
 }
 

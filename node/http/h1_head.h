@@ -75,7 +75,7 @@ enum h1_name {
     H1_X_REQUEST_ID,
     H1_NAME_COUNT,
     H1_FORWARDED_ALIAS, /* X_Forwarded_For and the like (header_alias.h); set only by the parser */
-    H1_PROXY_CLAIM,     /* X-Real-IP and the like (header_alias_is_claim); the same */
+    H1_PROXY_CLAIM,     /* X-Real-IP and the like (header_alias_claim); the same */
 };
 
 #define H1_BIT(name) (UINT64_C(1) << (name))

@@ -222,7 +222,7 @@ const struct h1_known_name *h1_unknown(const char *name, size_t len)
     static const struct h1_known_name other = {.id = H1_OTHER};
     static const struct h1_known_name alias = {.id = H1_FORWARDED_ALIAS};
     static const struct h1_known_name claim = {.id = H1_PROXY_CLAIM};
-    if (!header_alias_is_claim(name, len)) {
+    if (header_alias_claim(name, len) == HEADER_CLAIM_NONE) {
         return &other;
     }
     return header_alias_is_forwarded(name, len) ? &alias : &claim;

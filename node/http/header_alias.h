@@ -31,7 +31,9 @@ static inline bool header_alias_is_forwarded(const char *name, size_t len)
            (len == 17 && header_alias_matches(name, "x-forwarded-proto", len));
 }
 
-/* Returns whether applications take the header for a proxy's word about the client. */
-bool header_alias_is_claim(const char *name, size_t len);
+enum header_claim : uint8_t { HEADER_CLAIM_NONE, HEADER_CLAIM_ADDRESS, HEADER_CLAIM_OTHER };
+
+/* Returns what applications take the header for: a proxy's word about the client, or nothing. */
+enum header_claim header_alias_claim(const char *name, size_t len);
 
 #endif

@@ -7,6 +7,7 @@
 #include "node/base/log.h"
 #include "node/http/forwarded.h"
 #include "node/http/fwd_client.h"
+#include "node/http/header_alias.h"
 #include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/proxy_forwarded.h"
 #include "node/proxy/route/catalog.h"
@@ -15,6 +16,7 @@
 
 #include <pthread.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { SAMPLE_MS = 10, SAMPLE_COUNT_MAX = 1000, LOG_MS = 60000 };
 
@@ -97,6 +99,40 @@ static enum reason keep(const struct http_message *request, enum fwd_policy poli
     return REASON_NONE;
 }
 
+static bool names_client(const struct exchange *exchange, const char *value, size_t len)
+{
+    struct addr named;
+    if (addr_parse_ip(value, len, &named) != RC_OK) {
+        return false;
+    }
+    const struct cidr both[] = {cidr_of_addr(&named), cidr_of_addr(&exchange->client_addr)};
+    return cidr_compare(&both[0], &both[1]) == 0;
+}
+
+/* Most proxies write one header with the address, and pass a client's others on unchanged. */
+static void drop_other_addresses(const struct exchange *exchange,
+                                 const struct http_message *request,
+                                 const struct fwd_source *source)
+{
+    struct h1_head *head = request->head;
+    bool has_chain = (head->present & (H1_BIT(H1_X_FORWARDED_FOR) | H1_BIT(H1_FORWARDED))) != 0;
+    if ((head->present & H1_BIT(H1_PROXY_CLAIM)) == 0 || (source == nullptr && !has_chain)) {
+        return;
+    }
+    for (uint32_t i = 0; i < head->field_count; i++) {
+        struct h1_field *field = &head->fields[i];
+        const char *name = request->bytes + field->name.off;
+        if (field->id != H1_PROXY_CLAIM ||
+            header_alias_claim(name, field->name.len) != HEADER_CLAIM_ADDRESS) {
+            continue;
+        }
+        bool is_source = source != nullptr && strlen(source->header) == field->name.len &&
+                         strncasecmp(name, source->header, field->name.len) == 0;
+        field->drop |= !is_source &&
+                       !names_client(exchange, request->bytes + field->value.off, field->value.len);
+    }
+}
+
 static void log_dropped(const struct exchange *exchange, const struct addr *peer)
 {
     static thread_local uint64_t next_ms;
@@ -136,6 +172,7 @@ enum reason forwarded_headers_decide(const struct exchange *exchange,
         const struct fwd_source *source = client_address_source(exchange);
         if (exchange->peer_trusted ||
             (source != nullptr && cidr_set_has(source->trusted, request->client))) {
+            drop_other_addresses(exchange, &request->message, source);
             return keep(&request->message, FWD_APPEND, added, out);
         }
         drop(exchange, request);

@@ -217,7 +217,7 @@ void identity_strip_trailers(const struct exchange *exchange, struct buf *traile
         policy != NULL && policy->spec != NULL && policy->spec->drop_unusual_headers;
     while (http_fields_next(&rest, &field)) {
         if (guard_of(exchange, field.name, field.name_len) == GUARD_NONE &&
-            !header_alias_is_claim(field.name, field.name_len) &&
+            header_alias_claim(field.name, field.name_len) == HEADER_CLAIM_NONE &&
             !(drops_unusual && h1_name_is_unusual(field.name, field.name_len))) {
             size_t size = (size_t)(rest.data - field.name);
             memmove(trailers->data + kept, field.name, size);

@@ -17,7 +17,8 @@ from support.wait import until
 
 ADDRESS_HEADERS = ["X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Forwarded-Prefix",
                    "X-Forwarded-Ssl", "Forwarded", "X-Real-IP", "True-Client-IP", "CF-Connecting-IP", "Client-IP",
-                   "X-SSL-Client-DN"]
+                   "X-SSL-Client-DN", "Ssl-Client-Verify", "X-Original-URL", "X-Rewrite-URL", "X-Scheme", "CF-Visitor",
+                   "X-Envoy-External-Address"]
 
 
 @pytest.fixture(name="nodes", scope="module")
@@ -145,8 +146,23 @@ def test_a_named_proxy_is_believed(make_site, apps):
                 route("cdn", "cdn.test", "web", tls=EDGE, clientAddress=cdn))
     nodes.api.put("settings", "default", {"trustedProxies": ["127.0.0.2"]})
     claims = {"X-Forwarded-For": "203.0.113.7", "X-Real-IP": "203.0.113.7", "X-Visitor": "203.0.113.7"}
-    for host, source, count in (("web", 2, 3), ("web", 3, 1), ("cdn", 2, 3), ("cdn", 3, 3), ("cdn", 4, 0)):
+    for host, source, count in (("web", 2, 3), ("web", 3, 1), ("cdn", 2, 2), ("cdn", 3, 3), ("cdn", 4, 0)):
         apps[0].received.clear()
         assert https(nodes.front, f"{host}.test", headers=claims, source=f"127.0.0.{source}").status == 200
         assert apps[0].received[-1].count(b"203.0.113.7") == count, (host, source, apps[0].received)
     assert "dropped the forwarded headers of a peer that is not in trustedProxies" in nodes.owner.log()
+
+
+@pytest.mark.parametrize("sent, passed", [
+    ({"X-Forwarded-For": "203.0.113.7", "CF-Connecting-IP": "203.0.113.7", "X-Real-IP": "192.0.2.6"}, "CF-Connecting-IP"),
+    ({"X-Forwarded-For": "2001:db8::7", "X-Real-IP": "2001:DB8:0::7", "X_Real_IP": "192.0.2.6"}, "X-Real-IP"),
+    ({"Forwarded": "for=203.0.113.7", "X-Scheme": "https", "Client-IP": "192.0.2.6, 203.0.113.7"}, "X-Scheme"),
+    ({"X-Real-IP": "203.0.113.7"}, "X-Real-IP")])
+def test_a_named_proxy_passes_on_no_second_address(make_site, apps, sent, passed):
+    nodes = make_site()
+    nodes.apply(backend("web", apps[0].address), route("web", "web.test", "web", tls=EDGE))
+    nodes.api.put("settings", "default", {"trustedProxies": ["127.0.0.2"]})
+    for node in nodes:
+        apps[0].received.clear()
+        assert https(node, "web.test", headers=sent, source="127.0.0.2").status == 200
+        assert apps[0].having(f"{passed}: {sent[passed]}") and not apps[0].having("192.0.2.6")
