@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/config/settings.h"
 #include "node/control/conflicts/endpoint_lists.h"
 #include "node/control/module/findings.h"
 #include "node/control/module/module.h"
@@ -165,14 +166,17 @@ static void report_forwarded(const struct control *control, struct findings *fin
         len += (size_t)snprintf(list + len, sizeof(list) - len, "%s%s", i != 0 ? ", " : "",
                                 addr_format_ip(&peers[i], text));
     }
-    findings_add(
-        findings,
-        &(struct problem_finding){.code = PROBLEM_ForwardedKept,
-                                  .severity = count != 0 ? SEVERITY_WARNING : SEVERITY_NOTICE,
-                                  .kind = "Settings",
-                                  .subject = "default"},
-        "the upgrade kept forwarded: Append, so clients can forge forwarded headers; %s%s",
-        count != 0 ? "the likely proxies are " : "no proxy has been seen", list);
+    struct problem_finding finding = {.code = PROBLEM_ForwardedKept,
+                                      .severity = SEVERITY_NOTICE,
+                                      .kind = "Settings",
+                                      .subject = "default"};
+    if (count != 0) { /* each node may have other proxies, and one subject has one message */
+        finding = (struct problem_finding){
+            .code = PROBLEM_ForwardedKept, .kind = "Node", .subject = control->settings->node_name};
+    }
+    findings_add(findings, &finding,
+                 "the upgrade kept forwarded: Append, so clients can forge forwarded headers; %s%s",
+                 count != 0 ? "the likely proxies are " : "no proxy has been seen", list);
 }
 
 static void on_problems(void *self, struct findings *findings)

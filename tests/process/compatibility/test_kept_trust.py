@@ -55,7 +55,9 @@ def test_what_worked_keeps_working_and_is_written_down(make_cluster, make_origin
         for node in cluster:
             assert "forwarded" not in str(api.list("settings")), "the upgrade writes nothing while 0.6 runs"
             upgrade(cluster, node, is_replaced)
-        await_problem(cluster[1], "ForwardedKept", "default", "the likely proxies are 127.0.0.1")
+        for node in cluster:  # each node names its own proxies
+            node.get("web.test", headers=FROM_PROXY)
+            await_problem(cluster[1], "ForwardedKept", node.name, "the likely proxies are 127.0.0.1")
         await_problem(cluster[2], "GrantsKept", "team")
     assert site.sent and team.sent and not site.lost and not team.lost, (site.lost, team.lost)
     origin.status = lambda path: 200
