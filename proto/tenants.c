@@ -65,6 +65,10 @@ int grant_parse(const char *text, struct grant *ret_grant, struct err_info *err)
     if (strchr(text, '/') != nullptr || addr_parse_ip(text, strlen(text), &addr) == RC_OK) {
         return cidr_parse(text, &ret_grant->network, err);
     }
+    if (text[0] != '\0' &&
+        (text[strspn(text, "0123456789.")] == '\0' || strcasecmp(text, "localhost") == 0)) {
+        return err_set(err, RC_INVALID, "\"%.80s\" is not an IP address, such as 127.0.0.1", text);
+    }
     if (strchr(text, ':') == nullptr) {
         return route_host_canonical(text, ret_grant->text, err);
     }

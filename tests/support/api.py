@@ -46,7 +46,7 @@ class Api:
             wait_idle(self.pid)
         answer = client.request(self.port, method, path, body, headers, timeout)
         while answer.status == 403 and (expect is None or not _accepts(expect, 403)) and (
-                wanted := re.search(r"loopback.*skeinctl grant (\S+) '(127\.[\d.]+|::1)'", answer.text)):
+                wanted := re.search(r"loopback.*skeinctl grant (\S+) .*'(127\.[\d.]+|::1)'", answer.text)):
             self.grant(*wanted.groups())
             answer = client.request(self.port, method, path, body, headers, timeout)
         if (answer.status == 409 and "warningKind" in answer.text and (expect is None or not _accepts(expect, 409))

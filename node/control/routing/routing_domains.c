@@ -323,16 +323,28 @@ void domains_deinit(struct routing *routing)
 
 /* ---- new hosts ---- */
 
-/* The nearest wildcard above a name decides, unless the name's own claim is older. */
+/* A wildcard owns its whole domain, because cookies reach any depth. The nearest one decides. */
+static const struct route *wildcard_above(const struct routing *routing, const char *name,
+                                          char ret_pattern[WIDER_HOST_SIZE])
+{
+    static const char *const stars[] = {"*", "**"};
+    for (const char *dot = strchr(name, '.'); dot != nullptr; dot = strchr(dot + 1, '.')) {
+        for (size_t i = 0; i < ARRAY_LEN(stars); i++) {
+            snprintf(ret_pattern, WIDER_HOST_SIZE, "%s%s", stars[i], dot);
+            const struct route *owner =
+                strcmp(ret_pattern, name) != 0 ? name_owner(routing, ret_pattern) : nullptr;
+            if (owner != nullptr) {
+                return owner;
+            }
+        }
+    }
+    return nullptr;
+}
+
 static char *wildcard_refusal(const struct routing *routing, const char *id, const char *name)
 {
     char pattern[WIDER_HOST_SIZE];
-    snprintf(pattern, sizeof(pattern), "%s", name);
-    const struct route *wildcard = nullptr;
-    while (wildcard == nullptr && host_widen(pattern) && strcmp(pattern, "*") != 0) {
-        wildcard = name_owner(routing, pattern);
-    }
-    if (!is_foreign(wildcard, id)) {
+    if (!is_foreign(wildcard_above(routing, name, pattern), id)) {
         return nullptr;
     }
     struct oldest own = oldest_claim(routing, name);
@@ -340,6 +352,36 @@ static char *wildcard_refusal(const struct routing *routing, const char *id, con
         return nullptr;
     }
     return mem_printf("the host %s is below %s, which belongs to another namespace", name, pattern);
+}
+
+static bool wildcards_own_domains(const struct routing *routing)
+{
+    const Skein__SettingsSpec *settings = settings_spec_of(routing);
+    const Skein__Admission *rules = settings != nullptr ? settings->admission : nullptr;
+    return !routing->hosts_shared && (rules == nullptr || !rules->has_wildcard_owns_subdomains ||
+                                      rules->wildcard_owns_subdomains);
+}
+
+/* A wildcard that nobody has yet would take a whole domain, so that must be free. */
+static char *domain_refusal(const struct routing *routing, const char *id, const char *name)
+{
+    if (name[0] != '*' || name[1] != '.' || !wildcards_own_domains(routing) ||
+        tenants_may_use_host(routing, id, name) || name_owner(routing, name) != nullptr) {
+        return nullptr;
+    }
+    const char *suffix = name + 1;
+    if (strchr(suffix + 1, '.') == nullptr) {
+        return mem_printf("the host %s covers a top-level domain", name);
+    }
+    size_t suffix_len = strlen(suffix);
+    for (const struct route *route = routing->routes; route != nullptr; route = route->hh.next) {
+        size_t len = strlen(route->host->name);
+        if (route->admitted && len > suffix_len && is_foreign(route, id) &&
+            strcmp(route->host->name + len - suffix_len, suffix) == 0) {
+            return mem_printf("the host %s covers hosts of another namespace", name);
+        }
+    }
+    return nullptr;
 }
 
 static char *refusal_in_table(const struct routing *routing, const char *id, const char *name,
@@ -356,13 +398,7 @@ static char *refusal_in_table(const struct routing *routing, const char *id, con
     if (is_foreign(owner, id)) {
         return mem_printf("the host %s belongs to another namespace on another port", name);
     }
-    const Skein__SettingsSpec *settings = settings_spec_of(routing);
-    const Skein__Admission *rules = settings != nullptr ? settings->admission : nullptr;
-    if (rules != nullptr && rules->has_wildcard_owns_subdomains &&
-        !rules->wildcard_owns_subdomains) {
-        return nullptr;
-    }
-    return wildcard_refusal(routing, id, name);
+    return wildcards_own_domains(routing) ? wildcard_refusal(routing, id, name) : nullptr;
 }
 
 static char *refusal_of_new_host(const struct routing *routing, const struct object *next,
@@ -385,7 +421,7 @@ static char *refusal_of_new_host(const struct routing *routing, const struct obj
             cause = refusal_in_table(routing, next->id, name, table);
         }
     }
-    return cause;
+    return cause != nullptr ? cause : domain_refusal(routing, next->id, name);
 }
 
 /* A generated host is in the domain that an admin has given to a Shard. */

@@ -80,7 +80,7 @@ struct egress_decision {
     struct addr to;
     const char *socket; /* replaces `to` */
     /* What an admin would have to grant. */
-    enum { GRANT_NOTHING, GRANT_MACHINE, GRANT_ENDPOINT } grant;
+    enum { GRANT_NOTHING, GRANT_MACHINE, GRANT_ENDPOINT, GRANT_PORT_OR_MACHINE } grant;
     bool is_probe; /* `to` has the port of the health check */
     enum listen_kind listener;
     const struct tcp_route *route; /* with LISTEN_TCP_ROUTES */
@@ -547,32 +547,41 @@ static void decide_for_tenant(const struct routing *routing, const struct egress
 {
     const struct addr *to = &decision->to;
     char grant[ADDR_TEXT_MAX];
-    if (tenants_may_use_endpoint(routing, source->id, to)) {
-        return;
-    }
-    const char *denial = machine_denial(routing, source, to);
-    if (denial != NULL && !machine_is_named(routing, source->id, to) &&
-        tenants_enforce(routing, source->id, addr_format_ip(to, grant))) {
-        decision->denial = denial;
-        decision->grant = GRANT_MACHINE;
-        return;
-    }
+    bool is_granted = tenants_may_use_endpoint(routing, source->id, to);
+    /* Protection is reported first, since the grant of one local port lifts it too. */
     struct application_use use = {source->id, *to, source->is_udp, source->is_new};
-    denial = applications_denial(routing, &use);
-    if (denial == NULL && source->has_all_ports) {
+    const char *denial = is_granted ? NULL : applications_denial(routing, &use);
+    if (denial == NULL && !is_granted && source->has_all_ports) {
         addr_set_port(&use.to, 0);
         denial = applications_denial(routing, &use);
     }
     if (denial != NULL && tenants_enforce(routing, source->id, addr_format(to, grant))) {
         decision->denial = denial;
         decision->grant = GRANT_ENDPOINT;
+        return;
+    }
+    denial = is_granted && !source->has_all_ports ? NULL : machine_denial(routing, source, to);
+    if (denial != NULL && !machine_is_named(routing, source->id, to) &&
+        tenants_enforce(routing, source->id, addr_format_ip(to, grant))) {
+        decision->denial = denial;
+        decision->grant = source->has_all_ports ? GRANT_MACHINE : GRANT_PORT_OR_MACHINE;
     }
 }
 
-static const char *grant_of(const struct egress_decision *decision, char out[ADDR_TEXT_MAX])
+/* The narrowest grant comes first. */
+static const char *grant_of(const struct egress_decision *decision, char out[GRANT_HINT_MAX])
 {
-    return decision->grant == GRANT_MACHINE ? addr_format_ip(&decision->to, out)
-                                            : addr_format(&decision->to, out);
+    char endpoint[ADDR_TEXT_MAX];
+    char machine[ADDR_TEXT_MAX];
+    (void)addr_format(&decision->to, endpoint);
+    (void)addr_format_ip(&decision->to, machine);
+    if (decision->grant == GRANT_PORT_OR_MACHINE) {
+        (void)snprintf(out, GRANT_HINT_MAX, "'%s' (or '%s' for all ports)", endpoint, machine);
+    } else {
+        (void)snprintf(out, GRANT_HINT_MAX, "'%s'",
+                       decision->grant == GRANT_MACHINE ? machine : endpoint);
+    }
+    return out;
 }
 
 static struct egress_decision
@@ -608,7 +617,7 @@ decide_for(struct routing *routing, const struct egress_source *source, const st
 
 const char *egress_needed_grant(struct routing *routing, const char *backend,
                                 const struct addr *addr, bool is_name,
-                                char ret_grant[ADDR_TEXT_MAX])
+                                char ret_grant[GRANT_HINT_MAX])
 {
     const struct pool *pool = pool_named(routing, backend);
     const struct egress_source source = {.id = backend,
@@ -877,7 +886,7 @@ static char *describe(const struct egress_decision *decision)
     char to[ADDR_TEXT_MAX];
     (void)addr_format(&decision->to, to);
     if (decision->grant != GRANT_NOTHING) {
-        char grant[ADDR_TEXT_MAX];
+        char grant[GRANT_HINT_MAX];
         return mem_printf("%s is denied: %s; an admin can add %s to the grants of the Namespace",
                           to, decision->denial, grant_of(decision, grant));
     }

@@ -52,10 +52,12 @@ const char *egress_provider_denial(struct routing *routing, const char *namespac
 /* Returns false if an administrator chose the provider and no endpointPolicy applies. */
 bool egress_restricts_provider(struct routing *routing, const char *namespace_, unsigned writer);
 
-/* Returns why a tenant needs a grant to add this address to a Backend (static), or NULL. */
+enum { GRANT_HINT_MAX = 2 * ADDR_TEXT_MAX + 32 };
+/* Returns why a tenant needs a grant to add this address to a Backend (static), or NULL. ret_grant
+ * is quoted for a shell. */
 const char *egress_needed_grant(struct routing *routing, const char *backend,
                                 const struct addr *addr, bool is_name,
-                                char ret_grant[ADDR_TEXT_MAX]);
+                                char ret_grant[GRANT_HINT_MAX]);
 /* While the cluster keeps the trust of 0.6: by namespace, the set of the grants that its present
  * endpoints need (json_decref). */
 struct json_t *egress_needed_grants(struct routing *routing);

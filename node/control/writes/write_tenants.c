@@ -17,7 +17,7 @@ static int refuse(const struct admin_change *change, const char *cause, const ch
                   struct err_info *err)
 {
     int len = (int)strcspn(change->id, "/");
-    return err_set(err, RC_AUTH, "%s %s: %s; an admin can allow it with: skeinctl grant %.*s '%s'",
+    return err_set(err, RC_AUTH, "%s %s: %s; an admin can allow it with: skeinctl grant %.*s %s",
                    change->kind->name, change->id, cause, len, change->id, grant);
 }
 
@@ -28,7 +28,12 @@ static int check_route(const struct routing *routing, const struct admin_change 
         .kind = change->kind, .id = change->id, .message = unconst(change->message)};
     char name[NAME_LONG_MAX_BYTES + 1];
     char *cause = domains_needed_grant(routing, &next, name);
-    int rc = cause != nullptr ? refuse(change, cause, name, err) : RC_OK;
+    if (cause == nullptr) {
+        return RC_OK;
+    }
+    char *grant = mem_printf("'%s'", name);
+    int rc = refuse(change, cause, grant, err);
+    mem_free(grant);
     mem_free(cause);
     return rc;
 }
@@ -55,7 +60,7 @@ static int check_endpoint(const struct control *control, const struct admin_chan
     }
     struct addr addr;
     char backend[OBJECT_ID_MAX + 1];
-    char grant[ADDR_TEXT_MAX];
+    char grant[GRANT_HINT_MAX];
     const char *address = ((const Skein__Endpoint *)change->message)->spec->address;
     const char *cause = nullptr;
     if (address != nullptr && parse_address(address, &addr)) {

@@ -49,7 +49,7 @@ def test_a_missing_grant_closes_only_its_container_and_names_the_command(make_fl
     engine.run("other-1", traefik("other", f"Host(`other.{fleet.host}`)"), other.port)
     engine.run("web-1", traefik("web", f"Host(`{fleet.host}`)"), granted.port)
     assert fleet.await_status(200).text == "web\n"
-    closed(fleet, "other-1", f"skeinctl grant {fleet.namespace} '127.0.0.1'")
+    closed(fleet, "other-1", f"skeinctl grant {fleet.namespace} '127.0.0.1:")
     assert fleet.node.ctl("grant", fleet.namespace, "127.0.0.1").returncode == 0
     assert fleet.await_status(200, host=f"other.{fleet.host}").text == "other\n"
 

@@ -46,6 +46,7 @@ class World:
         self.evil_names = [self.name("evil"), self.name("unused")]
         self.ports = []  # of TcpRoutes, and whether they have TLS
         self.refused = 0
+        self.has_older_wildcard = seed % 4 != 0  # as if it had come before the other sites
 
     def name(self, label):
         return f"{label}.{self.domain}"
@@ -155,7 +156,12 @@ class World:
         assert self.nodes.front.get(self.name("evil")).status == 200 and self.sink.received
         for _ in range(WRITES):
             document = self.some_object(f"o{self.random.randrange(WRITES // 2)}")
-            self.refused += self.write(self.evil, document, expect=(200, 400, 403, 409, 422)).status == 403
+            answer = self.write(self.evil, document, expect=(200, 400, 403, 409, 422))
+            self.refused += answer.status == 403
+            if "covers hosts of another namespace" in answer.text and self.has_older_wildcard:
+                self.write(None, route("older", self.name("*"), "sink", namespace=self.evil, path="/b"),
+                           expect=(200, 422))
+                self.write(self.evil, document, expect=(200, 400, 403, 409, 422))
 
     # ---- clients ----
 

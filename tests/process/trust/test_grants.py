@@ -51,14 +51,15 @@ def test_a_local_address_needs_a_grant(shared, unique, address, needed):
     headers = tenant_headers(shared[0], unique)
     manifest = documents(backend("web", address, namespace=unique))
     refusal = shared[1].api.apply(manifest, "?accept=all", 403, headers)
-    assert f"skeinctl grant {unique} '{needed}'" in refusal.text
+    assert f"skeinctl grant {unique} '" in refusal.text and f"(or '{needed}' for all ports)" in refusal.text
     assert not shared[1].api.list("backends", f"?namespace={unique}")
     shared[2].ctl("grant", "--ack", "all", unique, needed).check_returncode()
     shared[1].api.apply(manifest, "", (200, 403), headers)
     assert shared[1].api.get("backends", "web", unique)["status"]["endpoints"] == 1
 
 
-@pytest.mark.parametrize("text", ["", "10.0.0.1/8", "10.0.0.1:0", "db.internal:5432", "a b", "*.*.test", "::1:x"])
+@pytest.mark.parametrize("text", ["", "10.0.0.1/8", "10.0.0.1:0", "db.internal:5432", "a b", "*.*.test", "::1:x",
+                                  "10.0.0.256", "10.0.0", "localhost"])
 def test_a_malformed_grant_is_refused(shared, unique, text):
     result = shared[0].ctl("grant", unique, text)
     assert result.returncode != 0 and "grants[0]" in result.stderr
@@ -85,7 +86,18 @@ def test_a_revoked_grant_ends_the_traffic(nodes):
     assert nodes.front.get("shop.test").status == 200
     nodes.api.put("namespaces", "shop", {})
     assert nodes.front.get("shop.test").status == 503
-    assert "an admin can add 127.0.0.1 to the grants" in warnings(nodes, "backends", "web", "shop")
+    assert f"an admin can add '{nodes.app.address}'" in warnings(nodes, "backends", "web", "shop")
+
+
+def test_the_suggested_grant_opens_one_port(nodes):
+    refusal = write(nodes, backend("web", nodes.app.address, namespace="shop"), expect=403)
+    assert f"skeinctl grant shop '{nodes.app.address}'" in refusal.text
+    grant(nodes, "shop", nodes.app.address)
+    write(nodes, backend("web", nodes.app.address, namespace="shop"), route("web", "shop.test", "web", namespace="shop"))
+    assert nodes.front.get("shop.test").status == 200
+    write(nodes, backend("other", f"127.0.0.1:{free_port()}", namespace="shop"), expect=403)
+    write(nodes, backend("ports", nodes.app.address, namespace="shop", clientPorts={"first": 20000, "last": 20009}))
+    assert "an admin can add '127.0.0.1'" in warnings(nodes, "backends", "ports", "shop")
 
 
 def test_a_tenant_may_edit_a_backend_whose_local_endpoint_an_admin_added(nodes):
@@ -146,6 +158,7 @@ def test_a_host_below_a_wildcard_or_on_another_port_needs_a_grant(nodes):
     write(nodes, route("any", "*.shop.test", "web", namespace="shop"), route("www", "shop.test", "web", namespace="shop"))
     write(nodes, route("own", "cart.shop.test", "web", namespace="shop", listeners=["extra"]))
     for host, spec in (("login.shop.test", {}), ("a.b.deep.test", {}), ("*.b.deep.test", {}),
+                       ("a.login.shop.test", {}), ("*.eu.shop.test", {}),
                        ("shop.test", {"listeners": ["extra"]}), ("shop.test", {"listeners": ["later"]}),
                        ("*.shop.test", {"listeners": ["extra"]}), ("cart.shop.test", {})):
         for fields in ({"host": host}, {"host": "blog.test", "aliases": [host]}):
@@ -156,6 +169,19 @@ def test_a_host_below_a_wildcard_or_on_another_port_needs_a_grant(nodes):
     grant(nodes, "blog", "*.shop.test")
     write(nodes, route("web", "login.shop.test", "web", namespace="blog"))
     assert not warnings(nodes, "routes", "web", "blog").count("cookies")
+
+
+def test_a_wildcard_needs_a_free_domain_or_a_grant(nodes):
+    nodes.apply(route("admin", "admin.a.test", "web"), route("deep", "x.y.b.test", "web"))
+    write(nodes, route("any", "*.shop.c.test", "web", namespace="shop"))
+    for host in ("*.a.test", "*.b.test", "*.c.test", "*.com"):
+        refusal = write(nodes, route("any", host, "web", namespace="blog"), expect=403)
+        assert f"skeinctl grant blog '{host}'" in refusal.text
+    write(nodes, route("www", "www.d.test", "web", namespace="blog"), route("any", "*.d.test", "web", namespace="blog"))
+    nodes.apply(route("status", "status.d.test", "web"))
+    write(nodes, route("more", "*.d.test", "web", namespace="blog", path="/more"))
+    grant(nodes, "blog", "*.a.test")
+    write(nodes, route("any", "*.a.test", "web", namespace="blog"))
 
 
 def test_a_stored_host_keeps_serving_and_raises_a_problem(nodes):
