@@ -32,6 +32,11 @@ struct location location_begin(const struct template *template, struct buf *out)
         url.is_path = first->var == TEMPLATE_GROUP || first->var == TEMPLATE_MATCH_GROUP ||
                       first->var == TEMPLATE_PATH || first->var == TEMPLATE_REQUEST_TARGET;
     }
+    for (size_t i = 0; i < template->count; i++) {
+        const struct template_part *part = &template->parts[i];
+        url.may_have_scheme |=
+            part->var == TEMPLATE_LITERAL && part->len >= 3 && memcmp(part->text, "://", 3) == 0;
+    }
     return url;
 }
 
@@ -104,10 +109,30 @@ void location_confine(struct location *url, size_t part, size_t part_start)
     mem_free(value);
 }
 
+/* Turns "https://elsewhere" into a path. */
+static void defuse_scheme(struct location *url)
+{
+    struct buf *out = url->out;
+    size_t len = out->len - url->start;
+    if (len == 0) {
+        return;
+    }
+    const char *text = out->data + url->start;
+    if (memchr(text, ':', span_until(text, len, authority_ends)) != NULL &&
+        buf_putc(out, '/') == RC_OK) {
+        memmove(out->data + url->start + 1, out->data + url->start, len);
+        out->data[url->start] = '/';
+        url->was_changed = true;
+    }
+}
+
 void location_end(struct location *url)
 {
     static struct log_limit limit;
     struct buf *out = url->out;
+    if (url->is_path && !url->may_have_scheme) {
+        defuse_scheme(url);
+    }
     size_t end = url->start;
     while (url->is_path && end < out->len && strchr("/\\\t ", out->data[end]) != NULL) {
         end++;

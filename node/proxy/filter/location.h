@@ -12,7 +12,8 @@ struct location {
     const struct template *template;
     struct buf *out;
     size_t start;
-    bool is_path;     /* it must not begin with two slashes */
+    bool is_path; /* it must not begin with two slashes */
+    bool may_have_scheme;
     bool was_changed; /* a value would have named another host */
 };
 

@@ -256,6 +256,7 @@ static void put_template(const struct filter *filter, const struct template *val
         .subject = subject.at,
     };
     struct location url = location_begin(value, filter->added);
+    url.may_have_scheme = true; /* that of the endpoint's own URL */
     if (starts_with(subject, "//") && value->count != 0 && value->parts[0].var == TEMPLATE_GROUP) {
         url.is_path = false; /* the endpoint itself has named the host */
     }

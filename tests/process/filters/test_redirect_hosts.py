@@ -35,7 +35,10 @@ def location(site, target):
     return site.front.get("a.test", target).headers["Location"]
 
 
-@pytest.mark.parametrize("url, pattern, target, expected", CASES)
+@pytest.mark.parametrize("url, pattern, target, expected", [
+    *CASES, ("$1", "/old/(.*)", "/old/https://elsewhere.example/", "/https://elsewhere.example/"),
+    ("$1$2", "/old/(.*)-(.*)", "/old/http-:elsewhere.example", "/http:elsewhere.example"),
+    ("$1", "/old/(.*)", "/old/a/b:c", "a/b:c"), ("$1://example.com/", "/(https?)", "/http", "http://example.com/")])
 def test_the_url_of_a_redirect(site, url, pattern, target, expected):
     url = url.replace("%20", "%%20")
     site.apply(route("a", "a.test", path=pattern, pathType="Regex", redirect={"url": url}))
