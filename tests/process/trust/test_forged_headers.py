@@ -154,7 +154,8 @@ def test_a_named_proxy_is_believed(make_site, apps):
 
 
 @pytest.mark.parametrize("sent, passed", [
-    ({"X-Forwarded-For": "203.0.113.7", "CF-Connecting-IP": "203.0.113.7", "X-Real-IP": "192.0.2.6"}, "CF-Connecting-IP"),
+    ({"X-Forwarded-For": "203.0.113.7", "CF-Connecting-IP": "203.0.113.7", "X-Real-IP": "192.0.2.6"},
+     "CF-Connecting-IP"),
     ({"X-Forwarded-For": "2001:db8::7", "X-Real-IP": "2001:DB8:0::7", "X_Real_IP": "192.0.2.6"}, "X-Real-IP"),
     ({"Forwarded": "for=203.0.113.7", "X-Scheme": "https", "Client-IP": "192.0.2.6, 203.0.113.7"}, "X-Scheme"),
     ({"X-Real-IP": "203.0.113.7"}, "X-Real-IP")])

@@ -171,7 +171,8 @@ class World:
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
             sock = stack.enter_context(socket.create_connection(address, 10 * SLOW))
             if server_name is not None:
-                sock = stack.enter_context((context or self.nodes.browser).wrap_socket(sock, server_hostname=server_name))
+                tls = context or self.nodes.browser
+                sock = stack.enter_context(tls.wrap_socket(sock, server_hostname=server_name))
                 covered = [name for _, name in sock.getpeercert().get("subjectAltName", ())]
                 if context is None and host not in covered and f"*.{host.partition('.')[2]}" not in covered:
                     return b""
@@ -192,7 +193,8 @@ class World:
     def all_ports(self, with_plain_relays):
         for node in self.nodes:
             yield from self.addresses(node).values()
-            yield from (((node.tcp_host, port), has_tls) for port, has_tls in self.ports if has_tls or with_plain_relays)
+            yield from (((node.tcp_host, port), has_tls) for port, has_tls in self.ports
+                        if has_tls or with_plain_relays)
 
     def browse(self):
         """A port without TLS that is no listener proves no name, so cookies with `Secure` do not go there."""

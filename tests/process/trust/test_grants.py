@@ -82,7 +82,8 @@ def test_an_address_of_a_node_needs_a_grant_or_an_allow_list(make_cluster):
 
 def test_a_revoked_grant_ends_the_traffic(nodes):
     grant(nodes, "shop", "127.0.0.0/8")
-    write(nodes, backend("web", nodes.app.address, namespace="shop"), route("web", "shop.test", "web", namespace="shop"))
+    write(nodes, backend("web", nodes.app.address, namespace="shop"),
+          route("web", "shop.test", "web", namespace="shop"))
     assert nodes.front.get("shop.test").status == 200
     nodes.api.put("namespaces", "shop", {})
     assert nodes.front.get("shop.test").status == 503
@@ -93,7 +94,8 @@ def test_the_suggested_grant_opens_one_port(nodes):
     refusal = write(nodes, backend("web", nodes.app.address, namespace="shop"), expect=403)
     assert f"skeinctl grant shop '{nodes.app.address}'" in refusal.text
     grant(nodes, "shop", nodes.app.address)
-    write(nodes, backend("web", nodes.app.address, namespace="shop"), route("web", "shop.test", "web", namespace="shop"))
+    write(nodes, backend("web", nodes.app.address, namespace="shop"),
+          route("web", "shop.test", "web", namespace="shop"))
     assert nodes.front.get("shop.test").status == 200
     write(nodes, backend("other", f"127.0.0.1:{free_port()}", namespace="shop"), expect=403)
     write(nodes, backend("ports", nodes.app.address, namespace="shop", clientPorts={"first": 20000, "last": 20009}))
@@ -111,8 +113,8 @@ def test_a_tenant_may_edit_a_backend_whose_local_endpoint_an_admin_added(nodes):
 def test_a_protected_application_is_closed_to_other_tenants(nodes):
     for namespace in nodes.tokens:
         grant(nodes, namespace, "127.0.0.1")
-    sites = {name: [backend("web", nodes.app.address, namespace=name), route("web", f"{name}.test", "web", namespace=name)]
-             for name in nodes.tokens}
+    sites = {name: [backend("web", nodes.app.address, namespace=name),
+                    route("web", f"{name}.test", "web", namespace=name)] for name in nodes.tokens}
     write(nodes, *sites["shop"])
     write(nodes, *sites["blog"])
     assert nodes.front.get("blog.test").status == 200  # nobody protects it
@@ -155,7 +157,8 @@ def test_a_name_cannot_be_pointed_at_a_protected_application(nodes):
 def test_a_host_below_a_wildcard_or_on_another_port_needs_a_grant(nodes):
     listener = {"kind": "Listener", "metadata": {"name": "extra"}, "spec": {"port": free_port()}}
     nodes.apply(listener, route("deep", "**.deep.test", "web"), route("all", "*", "web"))
-    write(nodes, route("any", "*.shop.test", "web", namespace="shop"), route("www", "shop.test", "web", namespace="shop"))
+    write(nodes, route("any", "*.shop.test", "web", namespace="shop"),
+          route("www", "shop.test", "web", namespace="shop"))
     write(nodes, route("own", "cart.shop.test", "web", namespace="shop", listeners=["extra"]))
     for host, spec in (("login.shop.test", {}), ("a.b.deep.test", {}), ("*.b.deep.test", {}),
                        ("a.login.shop.test", {}), ("*.eu.shop.test", {}),
@@ -185,7 +188,8 @@ def test_a_wildcard_needs_a_free_domain_or_a_grant(nodes):
 
 
 def test_a_stored_host_keeps_serving_and_raises_a_problem(nodes):
-    nodes.apply(route("any", "*.shop.test", "web", namespace="shop"), backend("web", nodes.app.address, namespace="blog"))
+    nodes.apply(route("any", "*.shop.test", "web", namespace="shop"),
+                backend("web", nodes.app.address, namespace="blog"))
     nodes.apply(route("web", "login.shop.test", "web", namespace="blog"))
     write(nodes, route("web", "login.shop.test", "web", namespace="blog", timeouts={"server": "9s"}))
     assert nodes.front.get("login.shop.test").status == 200
@@ -198,7 +202,8 @@ def test_a_wildcard_does_not_serve_a_denied_name(nodes):
     nodes.apply(backend("web", nodes.app.address), route("all", "*", "web"))
     nodes.api.put("settings", "default", {"admission": {"deniedDomains": ["admin.a.test", "*.b.test"]}})
     for node in nodes:
-        statuses = {host: node.get(host).status for host in ("admin.a.test", "x.admin.a.test", "x.b.test", "x.a.test", "b.test")}
+        statuses = {host: node.get(host).status
+                    for host in ("admin.a.test", "x.admin.a.test", "x.b.test", "x.a.test", "b.test")}
         assert [host for host, status in statuses.items() if status == 200] == ["x.a.test", "b.test"]
     nodes.api.put("settings", "default", {})
     assert nodes.front.get("admin.a.test").status == 200
@@ -206,7 +211,8 @@ def test_a_wildcard_does_not_serve_a_denied_name(nodes):
 
 def relays(nodes, pki, name, address=None):
     context = ssl.create_default_context(cafile=pki.authority().cert)
-    with contextlib.suppress(OSError), socket.create_connection(address or ("127.0.0.1", nodes.front.https_port), 30) as plain:
+    address = address or ("127.0.0.1", nodes.front.https_port)
+    with contextlib.suppress(OSError), socket.create_connection(address, 30) as plain:
         with context.wrap_socket(plain, server_hostname=name) as sock:
             sock.sendall(b"GET / HTTP/1.1\r\n\r\n")
             return sock.recv(12) == b"HTTP/1.1 200"
@@ -221,7 +227,8 @@ def test_a_tenants_relay_proves_only_its_own_names(nodes, tmp_path):
     nodes.apply(certificate("shared", pki.leaf("*.a.test")), backend("web", nodes.app.address),
                 route("own", "own.a.test", "web", tls=stream))
     nodes.api.put("settings", "default", {"tls": {"defaultCertificate": "default/shared"}})
-    write(nodes, backend("db", nodes.app.address, namespace="shop"), certificate("team", pki.leaf("*.shop.test"), "shop"),
+    write(nodes, backend("db", nodes.app.address, namespace="shop"),
+          certificate("team", pki.leaf("*.shop.test"), "shop"),
           route("shared", "db.a.test", "db", namespace="shop", tls=stream),
           route("team", "*.shop.test", "db", namespace="shop", tls=stream),
           tcp_route("team", port, "db", namespace="shop", tls={"termination": "Edge", "certificate": "team"}))
