@@ -18,6 +18,7 @@
 #include "node/proxy/api/proxy_failures.h"
 #include "node/proxy/api/proxy_flows.h"
 #include "node/proxy/api/proxy_on_demand.h"
+#include "node/proxy/api/proxy_reserved.h"
 #include "node/proxy/api/proxy_transaction.h"
 #include "node/proxy/limits/proxy_slots.h"
 #include "node/proxy/quic/proxy_http3.h"
@@ -228,6 +229,11 @@ int proxy_rule_check(struct proxy *proxy UNUSED, const struct proxy_rule *rule,
     return strcmp(rule->path, "/rejected") == 0 && rule->target_count > 0
                ? err_set(err, RC_INVALID, "bad rule")
                : RC_OK;
+}
+
+void proxy_host_reserve(struct proxy *proxy UNUSED, uint64_t table UNUSED, const char *name UNUSED,
+                        bool is_reserved UNUSED)
+{
 }
 
 int proxy_host_set(struct proxy *proxy, uint64_t table, const char *host,
