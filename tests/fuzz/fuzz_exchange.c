@@ -23,7 +23,8 @@ static const char manifest[] =
         "uniqueId: {header: X-Id, format: '%{request.header.x-a}-%{random}'}, "
         "headerNameCase: [X-A], captures: {request: [{name: X-A}], response: [{name: X-A}], "
         "cookies: [{name: c}]}}}\n"
-    "- {kind: Listener, metadata: {name: l}, spec: {port: 8081, proxyProtocol: true}}\n"
+    "- {kind: Listener, metadata: {name: l}, spec: {port: 8081, proxyProtocol: true, "
+        "allowPeers: [127.0.0.0/8]}}\n"
     BACKEND("plain", "")
     BACKEND("hash", "balance: Hash, hash: {on: Query, name: q}, proxyProtocol: V2, "
         "proxyTlvs: [Authority]")
@@ -69,7 +70,7 @@ static const char controlled[] =
         "response: [{action: Replace, name: Set-Cookie, match: 'a(.*)', value: $1}]}")
     /* Nothing listens at the issuer's address. */
     ROUTE("oidc", TO("plain") "host: o, auth: {oidc: {issuer: 'http://127.0.0.1:9003', "
-        "clientId: c, clientSecret: s}}");
+        "clientId: c, clientSecret: s, emailDomains: [a.test]}}");
 /* clang-format on */
 
 int LLVMFuzzerInitialize(int *argc UNUSED, char ***argv UNUSED)

@@ -49,6 +49,8 @@ static void begin(const char *line, const char *lines)
     memset(&exchange, 0, sizeof(exchange));
     exchange.worker = worker;
     exchange.client_addr = client;
+    rule.forwarded_set = true; /* the worker has no Settings */
+    rule.forwarded = FORWARDED_APPEND;
     exchange.rule = &rule;
     exchange.backend = &backend;
     request = (struct exchange_request){
