@@ -51,3 +51,13 @@ class Recorder(socketserver.ThreadingTCPServer):
     def close(self):
         self.shutdown()
         self.server_close()
+
+
+def without_kept_trust(item):
+    """A stored object without what an upgrade adds to it a moment after the start; see test_kept_trust.py."""
+    annotations = item["metadata"].get("annotations", {})
+    if annotations.pop("skein.dev/kept-from", None):
+        del item["spec"]["forwarded" if item["kind"] == "Settings" else "grants"]
+        if not annotations:
+            del item["metadata"]["annotations"]
+    return item

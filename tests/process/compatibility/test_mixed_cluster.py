@@ -14,6 +14,7 @@ from support.cluster import SKEIND, run_skeind, skeinctl
 from support.ports import free_port
 from support.problems import assert_no_incident
 from support.release_site import ELSEWHERE, HOSTS, ReleaseSite, Traffic, assert_full_round, named
+from support.tenants import without_kept_trust
 from support.upgrade import Generations, echoes, install, open_tunnel, start_installed
 from support.visit import VERSIONS, context_of, visit
 from support.wait import SLOW, until
@@ -39,7 +40,7 @@ def objects_of(node, fields=("created",), without=()):
     kinds = [kind for kind in KINDS if kind not in without]
     return {(kind, item["metadata"].get("namespace"), item["metadata"]["name"]):
             (item.get("spec"), [item["metadata"].get(key) for key in ("labels", "annotations", *fields)])
-            for kind in kinds for item in node.api.list(kind)}
+            for kind in kinds for item in map(without_kept_trust, node.api.list(kind))}
 
 
 def write_and_delete(nodes, step):

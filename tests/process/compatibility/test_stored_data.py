@@ -12,6 +12,7 @@ from support.auth import Server, bearer, login
 from support.cluster import skeinctl
 from support.ports import free_port
 from support.stored_files import FIXTURES, unpack
+from support.tenants import without_kept_trust
 from support.wait import until
 
 KINDS = {"0.1.0": 11, "0.2.0": 12, "0.3.0": 14, "0.4.0": 16, "0.5.0": 16, "0.6.0": 17}
@@ -40,7 +41,7 @@ def assert_objects(node, old, fields=(), without=()):
     kinds = dict.fromkeys(item["kind"] for item in expected)
     assert len(kinds) == KINDS[old.name]
     found = json.loads(node.ctl("get", ",".join(kinds), "-A", "-o", "json").stdout)["items"]
-    assert content(found) == content(expected)
+    assert content(map(without_kept_trust, found)) == content(expected)
 
 
 def assert_serves(node, origin):
