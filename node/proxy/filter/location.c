@@ -31,6 +31,7 @@ struct location location_begin(const struct template *template, struct buf *out)
     } else if (first != NULL) {
         url.is_path = first->var == TEMPLATE_GROUP || first->var == TEMPLATE_MATCH_GROUP ||
                       first->var == TEMPLATE_PATH || first->var == TEMPLATE_REQUEST_TARGET;
+        url.may_have_scheme = first->var == TEMPLATE_MATCH_GROUP; /* it may be of a whole URL */
     }
     for (size_t i = 0; i < template->count; i++) {
         const struct template_part *part = &template->parts[i];

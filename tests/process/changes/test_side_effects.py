@@ -152,7 +152,7 @@ def drain(api, query, headers, expect):
     ([site_policy(**AUTH), web()], patch("policies", "site", route={"auth": None})),
     ([site_policy(**AUTH), web()], web(skipInherited=["auth"])),
     ([site_policy(**AUTH), web()], web("public", path="/public", skipInherited=["auth"])),
-    ([site_policy(forwarded="Trusted"), web()], web(host="b.test")),
+    ([settings(forwarded="Append"), site_policy(forwarded="Trusted"), web()], web(host="b.test")),
     ([CERTIFICATE, web(tls=EDGE)], web(tls={**EDGE, "insecure": "Allow"})),
     ([CERTIFICATE, web(tls=EDGE)], patch("routes", "web", tls=None)),
     ([web(aliases=["www.a.test"])], patch("routes", "web", aliases=None)),

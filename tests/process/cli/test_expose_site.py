@@ -342,7 +342,7 @@ def test_a_site_is_listed_and_deleted_as_one_thing(space):
 @pytest.mark.parametrize("host", ["*.{}", "127.0.0.9", "[2001:db8::9]"])
 def test_a_tenant_deletes_a_site(space, host):
     host, token = host.format(space.host), space.editor()
-    space.ctl("expose", host, "192.0.2.1:80", "--tls", *token)
+    space.ctl("expose", host, "192.0.2.77:80", "--tls", *token)
     assert space.read("get", "sites", "-A", "-o", "name", *token) == f"site/{space.name}/{host}\n"
     assert len(json.loads(space.ctl("delete", "site", host, "-o", "json", *token))["items"]) == 3
     assert space.names() == ["backend/web"]

@@ -28,7 +28,7 @@ def test_a_node_that_stays_away_resolves_none_of_its_incidents(make_cluster):
                    heartbeat={"url": f"{receiver.url}/beat", "interval": "1s"})
         install_script(node, f'#!/bin/sh\nexec {SKEIND} "$@" --log.acess off\n')
         expect_failure(node, "exited")
-        until(lambda: any("log.acess" in request.body for request in receiver.got("chat")), "the reason is sent", 30)
+        until(lambda: any("log[.]acess" in request.body for request in receiver.got("chat")), "the reason is sent", 30)
 
         node.stop()
         beats = len(receiver.got("beat"))

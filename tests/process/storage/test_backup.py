@@ -57,10 +57,11 @@ def test_an_old_backup_in_a_living_cluster(cluster, tmp_path):
           "there is a ticket key")
     cluster.wait_in_step()
     node = next(node for node in cluster if "ticket key generated" not in node.log())
+    other = next(other for other in cluster if other is not node)
+    other.api.put("settings", "default", {})  # the first write of a cluster leaves a row too
     _apply(node, ["stays", "changes", "goes"], description="old")
     path = _backup(node, str(tmp_path / "backup"))
     _apply(node, ["changes", "new"], description="new")
-    other = next(other for other in cluster if other is not node)
     assert other.api.delete("namespaces", "goes").status == 200
     refused = skeinctl("restore", path, "--data-dir", node.data)
     assert refused.returncode == 1 and "stop that node first" in refused.stderr, refused.stderr
