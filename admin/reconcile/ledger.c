@@ -17,6 +17,7 @@
 #define HASH_ANNOTATION   "skein.dev/hash"
 
 enum { SETTLE_MS = 500, RETRY_MS = 60000, DISPLACED_MS = 600000, ID_SIZE = OBJECT_ID_MAX + 64 };
+enum { AGENT_RETRY_MS = 5000 }; /* its token cannot watch the Namespace that gets a grant */
 
 struct group {
     UT_hash_handle hh;
@@ -642,7 +643,7 @@ void ledger_maintain(struct ledger *ledger, bool all, uint64_t now)
 {
     bool retries = all || now >= ledger->retry_ms;
     if (retries) {
-        ledger->retry_ms = now + RETRY_MS;
+        ledger->retry_ms = now + (ledger->sharing.agent != NULL ? AGENT_RETRY_MS : RETRY_MS);
     }
     for (struct entry *entry = all ? ledger->entries : NULL; entry != NULL;
          entry = entry->hh.next) {
