@@ -167,7 +167,7 @@ static enum reason authorize(struct filter *filter)
     const struct oidc_config *config = filter->config;
     const Skein__OidcAuth *spec = config->spec;
     struct oidc_state *state = filter_state(filter, NULL);
-    if (state->claims.claims == NULL) {
+    if (state->claims.payload == NULL) {
         state->claims = jwt_claims_parse(state->cookies.session->texts[OIDC_SESSION_CLAIMS]);
     }
     state->identity.token = &state->claims;
