@@ -24,11 +24,14 @@ static size_t span_until(const char *text, size_t len, const char *stops)
 struct location location_begin(const struct template *template, struct buf *out)
 {
     struct location url = {.template = template, .out = out, .start = out->len};
-    const struct template_part *first = template->count != 0 ? &template->parts[0] : NULL;
-    if (first != NULL && first->var == TEMPLATE_LITERAL) {
+    if (template->count == 0) {
+        return url;
+    }
+    const struct template_part *first = &template->parts[0];
+    if (first->var == TEMPLATE_LITERAL) {
         url.is_path =
             first->len != 0 && first->text[0] == '/' && (first->len == 1 || first->text[1] != '/');
-    } else if (first != NULL) {
+    } else {
         url.is_path = first->var == TEMPLATE_GROUP || first->var == TEMPLATE_MATCH_GROUP ||
                       first->var == TEMPLATE_PATH || first->var == TEMPLATE_REQUEST_TARGET;
         url.may_have_scheme = first->var == TEMPLATE_MATCH_GROUP; /* it may be of a whole URL */
